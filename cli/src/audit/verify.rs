@@ -9,7 +9,7 @@ use crate::{Exit, output};
 use clap::Args;
 use consigner_base::error::one_line;
 use consigner_base::time::format_with_millis;
-use consigner_storage::audit::{AuditError, Expect, VerifyError, VerifyReport, verify};
+use consigner_storage::audit::{AuditError, Expect, VerifyReport, verify};
 use serde_json::{Value, json};
 
 #[derive(Debug, Args)]
@@ -40,7 +40,7 @@ A cluster that is named in any way is asked for its anchors: what they name cann
 not even by the owner of the node's disk. Ask nodes other than the one that is verified.
 Exit codes: 0 every log holds, 1 one does not (file, line and number are named) or cannot be read, 2 usage.";
 
-type Verified = (Source, Result<VerifyReport, VerifyError>);
+type Verified = (Source, Result<VerifyReport, AuditError>);
 
 pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
     let sources = args.source.find(args.access.dir.as_deref())?;
@@ -65,17 +65,11 @@ pub(super) async fn main(args: &VerifyArgs) -> CommandResult {
 
 /// A broken log takes precedence over a usage error.
 fn exit(logs: &[Verified]) -> Exit {
-    let errors: Vec<&VerifyError> = logs.iter().filter_map(|(_, result)| result.as_ref().err()).collect();
-    if errors.is_empty() {
-        Exit::Done
-    } else if errors
-        .iter()
-        .all(|error| matches!(error, VerifyError::Audit(AuditError::Nothing(_) | AuditError::Options(_))))
-    {
-        Exit::Usage
-    } else {
-        Exit::Failed
+    let errors = || logs.iter().filter_map(|(_, result)| result.as_ref().err());
+    if errors().any(|error| !matches!(error, AuditError::Nothing(_) | AuditError::Options(_))) {
+        return Exit::Failed;
     }
+    if errors().next().is_some() { Exit::Usage } else { Exit::Done }
 }
 
 /// Asks the cluster for its anchors, if the flags name one.
@@ -97,8 +91,8 @@ fn to_json((source, result): &Verified) -> Value {
     }
     match result {
         Ok(report) => object["report"] = serde_json::to_value(report).unwrap_or_default(),
-        Err(VerifyError::Broken(fault)) => object["failure"] = fault.to_json("fault"),
-        Err(VerifyError::Audit(error)) => object["error"] = json!(error.to_string()),
+        Err(AuditError::Broken(fault)) => object["failure"] = fault.to_json("fault"),
+        Err(error) => object["error"] = json!(error.to_string()),
     }
     object
 }
@@ -110,8 +104,8 @@ fn print((source, result): &Verified) {
             print_line(&format!("{name}{}", summary(report)));
             report.notices.iter().for_each(|notice| print_line(&format!("  note: {notice}")));
         }
-        Err(VerifyError::Broken(fault)) => print_line(&format!("{name}BROKEN: {fault}")),
-        Err(VerifyError::Audit(error)) => output::complain(&escaped(&format!("{name}{error}"))),
+        Err(AuditError::Broken(fault)) => print_line(&format!("{name}BROKEN: {fault}")),
+        Err(error) => output::complain(&escaped(&format!("{name}{error}"))),
     }
 }
 
@@ -143,10 +137,10 @@ mod tests {
     #[test]
     fn a_broken_log_counts_more_than_one_that_is_not_there() {
         let good = || (Source::default(), Ok(VerifyReport::default()));
-        let absent = || (Source::default(), Err(AuditError::Nothing("a".into()).into()));
+        let absent = || (Source::default(), Err(AuditError::Nothing("a".into())));
         let fault = consigner_storage::records::Finding { location: Default::default(), what: String::new() };
         assert_eq!(exit(&[good(), good()]), Exit::Done);
         assert_eq!(exit(&[good(), absent()]), Exit::Usage);
-        assert_eq!(exit(&[absent(), (Source::default(), Err(VerifyError::Broken(fault)))]), Exit::Failed);
+        assert_eq!(exit(&[absent(), (Source::default(), Err(AuditError::Broken(fault)))]), Exit::Failed);
     }
 }

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use super::error::{AuditError, LineLocation};
 use super::head::HeadFile;
 use super::line::{CheckpointCause, Fields, RawLine, Record};
-use super::report::{LineLocation, VerifyError};
 use crate::records::{Break, Finding, Verifier};
 
 const NO_CHECKPOINT: &str = "a file begins with a checkpoint; its first line is missing";
@@ -47,7 +47,7 @@ impl LineChain {
     }
 
     /// Checks the next line by itself.
-    pub(super) fn parse<'a>(&self, raw: &'a RawLine, at: &LineLocation) -> Result<Record<'a>, VerifyError> {
+    pub(super) fn parse<'a>(&self, raw: &'a RawLine, at: &LineLocation) -> Result<Record<'a>, AuditError> {
         let parsed = if raw.is_cut { Err("cut off: this line has no end".to_owned()) } else { raw.parse() };
         parsed.or_else(|what| at.with_seq(self.next_seq().or(raw.claimed_seq())).fault(what))
     }
@@ -58,7 +58,7 @@ impl LineChain {
         record: &Record<'_>,
         at: LineLocation,
         following: Option<u64>,
-    ) -> Result<(), VerifyError> {
+    ) -> Result<(), AuditError> {
         let starts_file = at.line == 1 || self.last.seq.is_none();
         self.follow(record, &at, following)?;
         if record.is_checkpoint() {
@@ -86,11 +86,11 @@ impl LineChain {
     }
 
     /// A deletion counts only if the very next line is a checkpoint.
-    pub(super) fn check_deletion_signed(&self) -> Result<(), VerifyError> {
+    pub(super) fn check_deletion_signed(&self) -> Result<(), AuditError> {
         self.deletion.as_ref().map_or(Ok(()), |(at, _)| at.fault(UNSIGNED_DELETION))
     }
 
-    fn follow(&mut self, record: &Record<'_>, at: &LineLocation, following: Option<u64>) -> Result<(), VerifyError> {
+    fn follow(&mut self, record: &Record<'_>, at: &LineLocation, following: Option<u64>) -> Result<(), AuditError> {
         let Fields { seq, why, after, ref reason, .. } = record.fields;
         let expected = self.verifier.head.map_or(seq, |head| head.seq + 1);
         let skips_to_file = at.line == 1 && seq > expected;

@@ -28,11 +28,11 @@ mod writer;
 mod tests;
 
 pub use entry::{AuditEntry, AuditStats};
-pub use error::AuditError;
+pub use error::{AuditError, LineLocation};
 pub use log::AuditLog;
 pub use open::check_owner;
 pub use options::AuditOptions;
 pub use queue::Written;
 pub use read::{Lookup, read_lines};
-pub use report::{Expect, LineLocation, VerifyError, VerifyReport};
+pub use report::{Expect, VerifyReport};
 pub use verify::verify;

@@ -5,13 +5,12 @@
 //! gives the reason. A broken chain never stops a node, or an attacker could stop it with one byte.
 
 use super::chain::LineChain;
-use super::error::AuditError;
+use super::error::{AuditError, LineLocation};
 use super::files::{LineReader, list, name};
 use super::head::{self, HeadFile};
 use super::key::{AuditKey, GROUP_READABLE};
 use super::line::{Body, RawLine, hash_of};
 use super::options::{AuditOptions, BATCH_BYTES};
-use super::report::{LineLocation, VerifyError};
 use crate::disk::Disk;
 use crate::records::{ChainHead, Directory, FileError, FileWriter, numbered};
 
@@ -45,7 +44,7 @@ struct Scan {
     contradicts_head_file: bool,
     /// The lines in the rest of the file, and the fault that it starts with.
     lost: u64,
-    damage: Option<VerifyError>,
+    damage: Option<AuditError>,
 }
 
 impl Scan {
@@ -63,7 +62,7 @@ impl Scan {
         Ok(scan)
     }
 
-    fn add(&mut self, chain: &mut LineChain, raw: &RawLine) -> Result<(), VerifyError> {
+    fn add(&mut self, chain: &mut LineChain, raw: &RawLine) -> Result<(), AuditError> {
         let at = LineLocation { file: name(self.number).into(), line: raw.number, seq: None };
         let record = chain.parse(raw, &at)?;
         let seq = record.fields.seq;

@@ -1,13 +1,10 @@
 //! The input and the result of a verification.
 
-use std::fmt;
-use std::path::PathBuf;
-
 use consigner_rules::command::AuditAnchor;
 use serde::Serialize;
 
-use super::error::AuditError;
-use crate::records::{FileError, Finding};
+use super::error::LineLocation;
+use crate::records::Finding;
 
 /// Expectations from outside the log; `None` where there is none.
 #[derive(Clone, Debug, Default)]
@@ -57,60 +54,4 @@ pub struct VerifyReport {
     pub anchor: Option<u64>,
     /// Findings that are not faults.
     pub notices: Vec<Finding<LineLocation>>,
-}
-
-/// Why a log could not be verified.
-#[derive(Debug, thiserror::Error)]
-pub enum VerifyError {
-    /// The first fault in it.
-    #[error("{0}")]
-    Broken(Finding<LineLocation>),
-    /// It could not be read.
-    #[error(transparent)]
-    Audit(#[from] AuditError),
-}
-
-impl From<FileError> for VerifyError {
-    fn from(error: FileError) -> Self {
-        Self::Audit(error.into())
-    }
-}
-
-/// A position in an audit directory.
-#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
-pub struct LineLocation {
-    /// The file.
-    pub file: PathBuf,
-    /// The line in it, from 1; 0 for the whole file.
-    pub line: u64,
-    /// The line's number in the chain, if known.
-    pub seq: Option<u64>,
-}
-
-impl LineLocation {
-    pub(super) fn of_file(file: PathBuf, seq: Option<u64>) -> Self {
-        Self { file, line: 0, seq }
-    }
-
-    pub(super) fn with_seq(&self, seq: Option<u64>) -> Self {
-        Self { seq, ..self.clone() }
-    }
-
-    pub(super) fn finding(&self, what: impl Into<String>) -> Finding<Self> {
-        Finding { location: self.clone(), what: what.into() }
-    }
-
-    pub(super) fn fault<T>(&self, what: impl Into<String>) -> Result<T, VerifyError> {
-        Err(VerifyError::Broken(self.finding(what)))
-    }
-}
-
-impl fmt::Display for LineLocation {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", self.file.display())?;
-        if self.line > 0 {
-            write!(f, " line {}", self.line)?;
-        }
-        self.seq.map_or(Ok(()), |seq| write!(f, " (seq {seq})"))
-    }
 }

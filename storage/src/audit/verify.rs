@@ -12,12 +12,12 @@ use std::time::Duration;
 use consigner_rules::command::AuditAnchor;
 
 use super::chain::LineChain;
-use super::error::AuditError;
+use super::error::{AuditError, LineLocation};
 use super::files::{self, LineReader, first_line, name};
 use super::head::{self, HEAD, HeadFile};
 use super::key::{AuditKey, KEY, PUBLIC_KEY, public_text};
 use super::line::{CheckpointCause, FORMAT, RawLine, Record};
-use super::report::{Expect, LineLocation, VerifyError, VerifyReport};
+use super::report::{Expect, VerifyReport};
 use crate::disk::RealDisk;
 use crate::records::{ChainHead, Directory, FileError, Progress, Witness};
 
@@ -31,7 +31,7 @@ const GROWTH_PAUSE: Duration = Duration::from_millis(20);
 const GROWTH_CHECKS: u32 = 10;
 
 /// Verifies the log in `dir`, up to its first fault. Progress is in bytes.
-pub fn verify(dir: &Path, expect: &Expect, progress: Progress<'_>) -> Result<VerifyReport, VerifyError> {
+pub fn verify(dir: &Path, expect: &Expect, progress: Progress<'_>) -> Result<VerifyReport, AuditError> {
     if dir.is_dir() { verify_on(Directory::new(&RealDisk, dir), expect, progress) } else { no_lines(dir, expect, None) }
 }
 
@@ -39,7 +39,7 @@ pub(super) fn verify_on(
     dir: Directory<'_>,
     expect: &Expect,
     progress: Progress<'_>,
-) -> Result<VerifyReport, VerifyError> {
+) -> Result<VerifyReport, AuditError> {
     // The head file is read first, because the lines may grow meanwhile.
     let damaged = |why| LineLocation::of_file(dir.path.join(HEAD), None).fault(format!("damaged: {why}"));
     let head_file = head::read(dir)?.or_else(damaged)?;
@@ -60,7 +60,7 @@ pub(super) fn verify_on(
     log.read(oldest, progress)?;
     if log.report.lines == 0 {
         let Some(from) = expect.from else { return no_lines(dir.path, expect, head_file) };
-        return Err(AuditError::Options(format!("there is no checkpoint at or after line {from}")).into());
+        return Err(AuditError::Options(format!("there is no checkpoint at or after line {from}")));
     }
     log.finish_lines(oldest)?;
     log.check_head_file(head_file)?;
@@ -70,7 +70,7 @@ pub(super) fn verify_on(
 }
 
 /// A log without lines is a fault only if an anchor or the head file names some.
-fn no_lines(dir: &Path, expect: &Expect, head: Option<HeadFile>) -> Result<VerifyReport, VerifyError> {
+fn no_lines(dir: &Path, expect: &Expect, head: Option<HeadFile>) -> Result<VerifyReport, AuditError> {
     let node = expect.node.or(head.map(|head| head.node));
     let anchors = expect.anchors.iter().flatten().filter(|anchor| Some(anchor.node) == node);
     let newest = anchors.max_by_key(|anchor| anchor.sequence).map(witness).or(head.map(HeadFile::witness));
@@ -93,7 +93,7 @@ struct AuditFiles<'a> {
 }
 
 impl AuditFiles<'_> {
-    fn read(&mut self, oldest: u64, progress: Progress<'_>) -> Result<(), VerifyError> {
+    fn read(&mut self, oldest: u64, progress: Progress<'_>) -> Result<(), AuditError> {
         let total: u64 = self.numbers.iter().map(|number| self.len(*number)).sum::<Result<_, _>>()?;
         let mut done = 0;
         for (&number, expected) in self.numbers.iter().zip(oldest..) {
@@ -107,7 +107,7 @@ impl AuditFiles<'_> {
     }
 
     /// Allows for a failed write, and for a file that is being written.
-    fn read_file(&mut self, number: u64, progress: &mut dyn FnMut(u64)) -> Result<(), VerifyError> {
+    fn read_file(&mut self, number: u64, progress: &mut dyn FnMut(u64)) -> Result<(), AuditError> {
         let last_confirmed = self.last_confirmed(number)?;
         let is_last = self.numbers.last() == Some(&number);
         let reader = LineReader::open(self.dir, number)?;
@@ -149,7 +149,7 @@ impl AuditFiles<'_> {
         Ok(())
     }
 
-    fn add(&mut self, record: &Record<'_>, at: &LineLocation, following: Option<u64>) -> Result<(), VerifyError> {
+    fn add(&mut self, record: &Record<'_>, at: &LineLocation, following: Option<u64>) -> Result<(), AuditError> {
         let seq = record.fields.seq;
         if self.report.lines == 0 {
             self.start(record, at);
@@ -218,7 +218,7 @@ impl AuditFiles<'_> {
     }
 
     /// The checks that remain after the last line.
-    fn finish_lines(&mut self, oldest: u64) -> Result<(), VerifyError> {
+    fn finish_lines(&mut self, oldest: u64) -> Result<(), AuditError> {
         self.chain.check_deletion_signed()?;
         if oldest != 1 && self.expect.from.is_none() {
             let upto = self.report.first_seq.saturating_sub(1);
@@ -235,7 +235,7 @@ impl AuditFiles<'_> {
         Ok(())
     }
 
-    fn check_head_file(&self, head: Option<HeadFile>) -> Result<(), VerifyError> {
+    fn check_head_file(&self, head: Option<HeadFile>) -> Result<(), AuditError> {
         let Some(head) = head else { return self.file(HEAD, Some(self.report.last_seq)).fault("this file is missing") };
         let at = self.file(HEAD, Some(head.seq));
         if Some(head.public_key) != self.chain.signer {
@@ -250,7 +250,7 @@ impl AuditFiles<'_> {
     }
 
     /// The key files must hold the key that signed. A copy of the lines may come without them.
-    fn check_key_files(&mut self) -> Result<(), VerifyError> {
+    fn check_key_files(&mut self) -> Result<(), AuditError> {
         let seq = self.first.seq;
         let signer = self.chain.signer.unwrap_or_default();
         match AuditKey::read(self.dir) {
@@ -275,7 +275,7 @@ impl AuditFiles<'_> {
     }
 
     /// Checks the anchors that no line was compared with.
-    fn check_anchors(&mut self) -> Result<(), VerifyError> {
+    fn check_anchors(&mut self) -> Result<(), AuditError> {
         let Some(all) = &self.expect.anchors else { return Ok(()) };
         let VerifyReport { node, first_seq, .. } = self.report;
         let nodes: BTreeSet<u64> = all.iter().map(|anchor| anchor.node).collect();
@@ -303,7 +303,7 @@ impl AuditFiles<'_> {
         Ok(())
     }
 
-    fn check_reaches(&self, witness: Witness) -> Result<(), VerifyError> {
+    fn check_reaches(&self, witness: Witness) -> Result<(), AuditError> {
         let next = self.report.last_seq + 1;
         if witness.head.seq < next {
             return Ok(());

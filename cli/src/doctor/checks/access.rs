@@ -5,7 +5,7 @@ use crate::doctor::report::Verdict;
 use consigner_net::tls::ClientAuth;
 use consigner_node::config::{ApiConfig, Config};
 use consigner_rules::command::AuditAnchor;
-use consigner_storage::audit::{Expect, VerifyError, VerifyReport, verify};
+use consigner_storage::audit::{AuditError, Expect, VerifyReport, verify};
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// Checks which clients may sign and administer while no policy is applied.
@@ -139,7 +139,7 @@ pub async fn audit_log(config: &Config, anchors: Option<Vec<AuditAnchor>>) -> Ve
 }
 
 /// Judges the verification of an audit log; `has_anchors` says whether the cluster's anchors were compared.
-pub fn record(verified: &Result<VerifyReport, VerifyError>, has_anchors: bool) -> Verdict {
+pub fn record(verified: &Result<VerifyReport, AuditError>, has_anchors: bool) -> Verdict {
     match verified {
         // A self-consistent chain proves nothing against an attacker who has the node's key.
         Ok(VerifyReport { lines, .. }) if !has_anchors => Verdict::warn(
@@ -150,11 +150,11 @@ pub fn record(verified: &Result<VerifyReport, VerifyError>, has_anchors: bool) -
             Some(sequence) => format!("{lines} lines hold; the cluster remembers line {sequence} of it"),
             None => format!("{lines} lines hold; the cluster remembers none of it yet"),
         }),
-        Err(VerifyError::Broken(failure)) => {
+        Err(AuditError::Broken(failure)) => {
             let fix = "keep a copy of the record, find out who could write there, then `consigner audit verify --from`";
             Verdict::fail(failure.to_string(), fix)
         }
-        Err(VerifyError::Audit(error)) => Verdict::skip(consigner_base::error::one_line(error)),
+        Err(error) => Verdict::skip(consigner_base::error::one_line(error)),
     }
 }
 

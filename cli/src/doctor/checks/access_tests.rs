@@ -31,8 +31,8 @@ fn what_was_proved_of_a_record() {
         (Ok(report.clone()), true, Pass, "7 lines hold; the cluster remembers line 5"),
         (Ok(VerifyReport { anchor: None, ..report.clone() }), true, Pass, "none of it yet"),
         (Ok(report), false, Warn, "not compared"),
-        (Err(VerifyError::Broken(broken)), true, Fail, "/a line 3 (seq 3)"),
-        (Err(consigner_storage::AuditError::Nothing("/a".into()).into()), true, Skip, "/a"),
+        (Err(AuditError::Broken(broken)), true, Fail, "/a line 3 (seq 3)"),
+        (Err(AuditError::Nothing("/a".into())), true, Skip, "/a"),
     ] {
         let verdict = record(&verified, asked);
         assert_eq!(verdict.status, status, "{verdict:?}");

@@ -13,9 +13,9 @@ use std::time::{Duration, Instant};
 use consigner_rules::command::AuditAnchor;
 
 use super::files::{self, name};
-use super::report::{Expect, LineLocation, VerifyError, VerifyReport};
+use super::report::{Expect, VerifyReport};
 use super::verify::{verify, verify_on};
-use super::{AuditEntry, AuditError, AuditLog, AuditOptions, Lookup};
+use super::{AuditEntry, AuditError, AuditLog, AuditOptions, LineLocation, Lookup};
 use crate::disk::{Disk, SimDisk, read_file};
 use crate::records::{Directory, Finding};
 
@@ -87,7 +87,7 @@ fn written(disk: &SimDisk, lines: u64) {
     fill(&log, lines);
 }
 
-fn check(disk: &SimDisk, expect: &Expect) -> Result<VerifyReport, VerifyError> {
+fn check(disk: &SimDisk, expect: &Expect) -> Result<VerifyReport, AuditError> {
     verify_on(dir_on(disk), expect, &mut |_, _| {})
 }
 
@@ -97,8 +97,8 @@ fn verified(disk: &SimDisk) -> VerifyReport {
 
 fn broken_with(disk: &SimDisk, expect: &Expect) -> Finding<LineLocation> {
     match check(disk, expect) {
-        Err(VerifyError::Broken(failure)) => failure,
-        Err(VerifyError::Audit(error)) => panic!("could not be read: {error}"),
+        Err(AuditError::Broken(failure)) => failure,
+        Err(error) => panic!("could not be read: {error}"),
         Ok(report) => panic!("must not hold: {report:?}"),
     }
 }

@@ -124,8 +124,5 @@ fn an_owner_who_knows_of_more_lines_begins_a_new_segment_behind_them() {
     let recorded = "the node found its chain broken when it wrote this line: the cluster knows line 500";
     assert_eq!(failure.what, format!("{recorded}; line 3 was expected here"));
     check(&disk, &Expect { from: Some(501), ..Expect::default() }).unwrap();
-    assert!(matches!(
-        check(&disk, &Expect { from: Some(9000), ..Expect::default() }),
-        Err(VerifyError::Audit(AuditError::Options(_)))
-    ));
+    assert!(matches!(check(&disk, &Expect { from: Some(9000), ..Expect::default() }), Err(AuditError::Options(_))));
 }

@@ -334,12 +334,12 @@ fn a_record_that_is_gone_is_missed_by_whoever_remembers_it() {
     let gone = cut_off(1, anchor.sequence, "the cluster");
     assert_eq!(broken_with(&disk, &expect).what, gone);
     match verify(&dir().join("not-there"), &expect, &mut |_, _| {}) {
-        Err(VerifyError::Broken(failure)) => assert_eq!(failure.what, gone),
+        Err(AuditError::Broken(failure)) => assert_eq!(failure.what, gone),
         other => panic!("must not hold: {other:?}"),
     }
     // Node 4 has no anchor.
     let other = Expect { node: Some(NODE + 1), ..expect };
-    assert!(matches!(check(&disk, &other), Err(VerifyError::Audit(AuditError::Nothing(_)))));
+    assert!(matches!(check(&disk, &other), Err(AuditError::Nothing(_))));
 }
 
 /// Appends a chained but unsigned line, as anybody with the disk can.
