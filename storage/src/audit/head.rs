@@ -4,9 +4,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::builder::RecordSigner;
 use super::key::{GROUP_READABLE, SIGNATURE_FIELD, is_signed, unhex};
 use super::line::{FORMAT, Hash, SEQ_MAX};
+use super::signer::RecordSigner;
 use crate::records::{ChainHead, Directory, FileError, Witness};
 
 pub(super) const HEAD: &str = "head";

@@ -7,7 +7,6 @@
 //! `docs/FORMATS.md` has the format. An attacker with the disk and the key on it can rewrite everything except the
 //! anchors, which the cluster keeps.
 
-mod builder;
 mod chain;
 mod entry;
 mod error;
@@ -21,6 +20,7 @@ mod options;
 mod queue;
 mod read;
 mod report;
+mod signer;
 mod verify;
 mod writer;
 

@@ -9,7 +9,6 @@ use std::time::{Duration, Instant};
 
 use consigner_base::backoff::Backoff;
 
-use super::builder::{RecordBuilder, RecordSigner};
 use super::entry::AuditEntry;
 use super::error::AuditError;
 use super::files::{first_line, name};
@@ -19,6 +18,7 @@ use super::line::{Body, CheckpointCause};
 use super::open::{Recovered, Start};
 use super::options::AuditOptions;
 use super::queue::{Queue, Work, Written};
+use super::signer::RecordSigner;
 use crate::disk::Disk;
 use crate::records::{ChainHead, Directory, FileError, FileWriter, failed};
 
@@ -31,7 +31,7 @@ pub(super) struct Writer {
     disk: Arc<dyn Disk>,
     options: AuditOptions,
     queue: Arc<Queue>,
-    signer: Arc<RecordSigner>,
+    signer: RecordSigner,
     /// The files of lines, ascending.
     numbers: Vec<u64>,
     /// The last of them; `None` after a failure.
@@ -67,7 +67,7 @@ impl Writer {
         let mut writer = Self {
             disk,
             queue,
-            signer: Arc::new(RecordSigner { key, node: options.node_id, cluster: options.cluster_id }),
+            signer: RecordSigner { key, node: options.node_id, cluster: options.cluster_id },
             numbers,
             file: None,
             head: ChainHead::default(),
@@ -231,46 +231,45 @@ impl Writer {
 
     /// Starts the next file with a checkpoint that follows `before`.
     fn start_file(&mut self, before: ChainHead, checkpoint: Body) -> Result<(), AuditError> {
-        let builder = self.compose(before, &[checkpoint])?;
+        let lines = [checkpoint];
+        let (text, head) = self.compose(before, &lines)?;
         let number = self.number().saturating_add(1);
         let mut file = FileWriter::create(self.dir(), &name(number), GROUP_READABLE)?;
-        file.append_durably(builder.text.as_bytes())?;
+        file.append_durably(text.as_bytes())?;
         self.dir().sync()?;
         self.file = Some(file);
         self.numbers.push(number);
-        self.commit(&builder);
+        self.commit(&lines, head);
         Ok(())
     }
 
     fn append(&mut self, lines: &[Body]) -> Result<(), AuditError> {
-        let builder = self.compose(self.head, lines)?;
+        let (text, head) = self.compose(self.head, lines)?;
         let file = self.file.as_mut().ok_or_else(|| AuditError::Failing("no file is open".to_owned()))?;
-        file.append_durably(builder.text.as_bytes())?;
-        self.commit(&builder);
+        file.append_durably(text.as_bytes())?;
+        self.commit(lines, head);
         Ok(())
     }
 
-    fn compose(&self, before: ChainHead, lines: &[Body]) -> Result<RecordBuilder, FileError> {
-        let mut builder = RecordBuilder::new(&self.signer, before);
-        let added = lines.iter().try_for_each(|line| builder.add(line));
-        added.map(|()| builder).map_err(failed("composing a line for", &self.options.dir))
+    fn compose(&self, before: ChainHead, lines: &[Body]) -> Result<(String, ChainHead), FileError> {
+        self.signer.compose(before, lines).map_err(failed("composing a line for", &self.options.dir))
     }
 
     /// Accounts for lines that are durable now.
-    fn commit(&mut self, builder: &RecordBuilder) {
-        self.head = builder.head;
+    fn commit(&mut self, lines: &[Body], head: ChainHead) {
+        // A write has a checkpoint only as its last line.
+        let is_signed = matches!(lines.last(), Some(Body::Checkpoint { .. }));
+        self.head = head;
         if self.unsigned == 0 {
             self.unsigned_since = Instant::now();
         }
-        self.unsigned = if builder.is_signed { 0 } else { self.unsigned + builder.lines };
+        self.unsigned = if is_signed { 0 } else { self.unsigned + lines.len() as u64 };
         let mut state = self.queue.lock();
-        state.stats.lines += builder.lines;
+        state.stats.lines += lines.len() as u64;
         state.stats.batches += 1;
         state.head = self.head;
         drop(state);
-        if builder.is_signed
-            && let Err(error) = head::write(self.dir(), &self.signer, self.head)
-        {
+        if is_signed && let Err(error) = head::write(self.dir(), &self.signer, self.head) {
             // The lines are durable; only the proof that none was cut from the end is out of date.
             self.queue.lock().stats.write_errors += 1;
             tracing::error!(%error, "the head file of the audit log cannot be replaced");

@@ -1,9 +1,9 @@
 //! Every change by an attacker with the disk is detected and located.
 
 use super::*;
-use crate::audit::builder::{RecordBuilder, RecordSigner};
 use crate::audit::key::{AuditKey, KEY, PUBLIC_KEY};
 use crate::audit::line::{Body, hash_of};
+use crate::audit::signer::RecordSigner;
 use crate::records::ChainHead;
 use proptest::prelude::*;
 use proptest::sample::Index;
@@ -33,9 +33,7 @@ fn own_signer(disk: &SimDisk, node: u64) -> RecordSigner {
 }
 
 fn compose(signer: RecordSigner, after: ChainHead, body: &Body) -> String {
-    let mut builder = RecordBuilder::new(&Arc::new(signer), after);
-    builder.add(body).unwrap();
-    builder.text
+    signer.compose(after, std::slice::from_ref(body)).unwrap().0
 }
 
 /// An intact log of several files.
