@@ -4,6 +4,7 @@
 //! same commands in the same order hold the same bytes.
 
 pub mod archive;
+pub mod audit;
 pub mod codec;
 pub mod command;
 pub mod interchange;
@@ -16,6 +17,7 @@ pub mod slashing;
 pub mod state;
 
 pub use archive::{ArchiveCursor, ArchiveRow, archive_rows};
+pub use audit::AuditEntry;
 pub use command::{Change, Command, CommandBatch, HistoryImport, Outcome, SealedKey, SignIntent, Verdict};
 pub use message::{Moment, ParseError, Particulars, SignRequest, SigningType};
 pub use network::Network;

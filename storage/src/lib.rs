@@ -31,7 +31,7 @@ pub mod state;
 #[cfg(feature = "postgres")]
 pub mod web3signer;
 
-pub use audit::{AuditEntry, AuditError, AuditLog, AuditOptions, AuditStats};
+pub use audit::{AuditError, AuditLog, AuditOptions, AuditStats};
 pub use boot::{Boot, Note, PeerBook};
 pub use disk::{Disk, DiskFile, RealDisk, SimDisk};
 pub use disk_space::{DataUse, DiskSpace, SpaceProbe, data_use, disk_space};

@@ -1,9 +1,10 @@
 //! Counts and logs each event, and hands it to the sink.
 
 use super::event::{Actor, Event, Operation, Outcome};
-use super::line::{self, AuditError, AuditLine, AuditSink};
+use super::line::{self, AuditError, AuditSink};
 use super::rate_limit::{AuditRateLimit, Budgets};
 use crate::metrics;
+use consigner_rules::AuditEntry;
 use futures::TryFutureExt as _;
 use futures::future::{BoxFuture, ready, try_join_all};
 use std::sync::Arc;
@@ -37,9 +38,9 @@ struct Inner {
 struct LogOnly;
 
 impl AuditSink for LogOnly {
-    fn note(&self, _line: AuditLine) {}
+    fn note(&self, _line: AuditEntry) {}
 
-    fn keep(&self, _line: AuditLine) -> BoxFuture<'_, Result<(), String>> {
+    fn keep(&self, _line: AuditEntry) -> BoxFuture<'_, Result<(), String>> {
         Box::pin(ready(Ok(())))
     }
 }
@@ -78,7 +79,7 @@ impl Auditor {
     pub(crate) fn record_unlogged_rate_limited(&self, limit: AuditRateLimit, event: &Event<'_>) {
         count(event);
         if self.may_write(limit) {
-            self.0.sink.note(AuditLine::of(event));
+            self.0.sink.note(line::entry(event));
         }
     }
 
@@ -130,7 +131,7 @@ impl Auditor {
         self.record(&Event::new(&Actor::node(), Operation::LeftOut, Outcome::Done, &reason));
     }
 
-    async fn write_durably(self, lines: Vec<AuditLine>) -> Result<(), String> {
+    async fn write_durably(self, lines: Vec<AuditEntry>) -> Result<(), String> {
         for together in lines.chunks(TOGETHER_MAX) {
             let writing = try_join_all(together.iter().map(|line| self.0.sink.keep(line.clone())));
             let late = |_| Err(format!("no disk within {} s", DURABLE_DEADLINE.as_secs()));
@@ -148,9 +149,9 @@ fn count(event: &Event<'_>) {
     metrics::audited(event.operation.name(), event.outcome.name());
 }
 
-fn count_and_log(event: &Event<'_>) -> AuditLine {
+fn count_and_log(event: &Event<'_>) -> AuditEntry {
     count(event);
-    let line = AuditLine::of(event);
+    let line = line::entry(event);
     line::log(&line, event.outcome);
     line
 }

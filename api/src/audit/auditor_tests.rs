@@ -6,7 +6,7 @@ use std::sync::Mutex;
 /// Collects records; `disk` is the result of durable writes.
 #[derive(Default)]
 struct Sink {
-    lines: Mutex<Vec<AuditLine>>,
+    lines: Mutex<Vec<AuditEntry>>,
     disk: Disk,
 }
 
@@ -19,11 +19,11 @@ enum Disk {
 }
 
 impl AuditSink for Sink {
-    fn note(&self, line: AuditLine) {
+    fn note(&self, line: AuditEntry) {
         self.lines.lock().unwrap().push(line);
     }
 
-    fn keep(&self, line: AuditLine) -> BoxFuture<'_, Result<(), String>> {
+    fn keep(&self, line: AuditEntry) -> BoxFuture<'_, Result<(), String>> {
         match self.disk {
             Disk::Sound => {
                 self.note(line);
@@ -36,7 +36,7 @@ impl AuditSink for Sink {
 }
 
 fn told(sink: &Sink) -> Vec<(String, &'static str)> {
-    sink.lines.lock().unwrap().iter().map(|line| (line.operation.clone(), line.outcome)).collect()
+    sink.lines.lock().unwrap().iter().map(|line| (line.operation.to_owned(), line.outcome)).collect()
 }
 
 fn auditor(disk: Disk, one_in: u64) -> (Arc<Sink>, Auditor) {

@@ -1,37 +1,11 @@
 //! An audit record as it leaves this crate, and the sink that takes it.
 
 use super::event::{Event, Outcome};
-use consigner_rules::PublicKey;
+use consigner_rules::AuditEntry;
 use futures::future::BoxFuture;
-use std::net::SocketAddr;
 
 /// The target of audit records in the log, for filters.
 pub const TARGET: &str = "audit";
-
-/// One line of the audit.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AuditLine {
-    /// When it happened, in milliseconds since 1970.
-    pub time_ms: u64,
-    /// The listener that the caller came through, if any.
-    pub door: Option<String>,
-    /// The originator; see [`super::Actor::identity`].
-    pub identity: String,
-    /// How the identity was proved; see [`super::Proof`].
-    pub proof: &'static str,
-    /// The caller's address.
-    pub address: Option<SocketAddr>,
-    /// The action; see [`super::Operation::name`].
-    pub operation: String,
-    /// The validator, if the record is about one.
-    pub key: Option<PublicKey>,
-    /// Its index in the cluster's log.
-    pub log_index: Option<u64>,
-    /// The outcome; see [`super::Outcome`].
-    pub outcome: &'static str,
-    /// Details for people. Never a secret.
-    pub reason: String,
-}
 
 /// Why the record of a change is not known to be on disk.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -50,10 +24,10 @@ pub enum AuditError {
 /// Stores records.
 pub trait AuditSink: Send + Sync {
     /// Queues a record without blocking. A sink that is full drops it, and reports the count in its next record.
-    fn note(&self, line: AuditLine);
+    fn note(&self, line: AuditEntry);
 
     /// Writes a record and resolves once it is on disk. After an error it may or may not be.
-    fn keep(&self, line: AuditLine) -> BoxFuture<'_, Result<(), String>>;
+    fn keep(&self, line: AuditEntry) -> BoxFuture<'_, Result<(), String>>;
 }
 
 /// Bytes of a reason that are kept: a path that somebody asked for, or a refusal that quotes it, may have 64 KiB.
@@ -62,21 +36,20 @@ const REASON_BYTES_MAX: usize = 2048;
 /// Bytes of an identity that are kept: the subject of an access token may be as long as the token.
 const IDENTITY_BYTES_MAX: usize = 256;
 
-impl AuditLine {
-    pub(super) fn of(event: &Event<'_>) -> Self {
-        let Event { actor, operation, key, log_index, outcome, reason } = *event;
-        Self {
-            time_ms: consigner_base::time::now_ms(),
-            door: actor.door.map(str::to_owned),
-            identity: cut(&actor.identity, IDENTITY_BYTES_MAX).to_owned(),
-            proof: actor.proof.name(),
-            address: actor.address,
-            operation: operation.name().to_owned(),
-            key: key.copied(),
-            log_index,
-            outcome: outcome.name(),
-            reason: cut(reason, REASON_BYTES_MAX).to_owned(),
-        }
+/// The event as it is stored, at the current time.
+pub(super) fn entry(event: &Event<'_>) -> AuditEntry {
+    let Event { actor, operation, key, log_index, outcome, reason } = *event;
+    AuditEntry {
+        time_ms: consigner_base::time::now_ms(),
+        door: actor.door,
+        identity: cut(&actor.identity, IDENTITY_BYTES_MAX).to_owned(),
+        proof: actor.proof.name(),
+        address: actor.address,
+        operation: operation.name(),
+        key: key.copied(),
+        log_index,
+        outcome: outcome.name(),
+        reason: cut(reason, REASON_BYTES_MAX).to_owned(),
     }
 }
 
@@ -86,8 +59,8 @@ fn cut(text: &str, bytes_max: usize) -> &str {
 }
 
 /// Writes the record to the log of the process.
-pub(super) fn log(line: &AuditLine, outcome: Outcome) {
-    let AuditLine { identity, proof, door, operation, log_index, outcome: word, reason, .. } = line;
+pub(super) fn log(line: &AuditEntry, outcome: Outcome) {
+    let AuditEntry { identity, proof, door, operation, log_index, outcome: word, reason, .. } = line;
     let address = line.address.map(tracing::field::display);
     let key = line.key.map(tracing::field::display);
     match outcome {
@@ -110,7 +83,7 @@ pub(super) fn log(line: &AuditLine, outcome: Outcome) {
 mod tests {
     use super::*;
     use crate::audit::{Actor, Operation};
-    use consigner_rules::SigningType;
+    use consigner_rules::{PublicKey, SigningType};
 
     #[test]
     fn a_line_says_all_that_the_event_does() {
@@ -118,15 +91,15 @@ mod tests {
         let key = PublicKey([3; 48]);
         let signed = Operation::Sign(Some(SigningType::VoluntaryExit));
         let event = Event { log_index: Some(9), ..Event::new(&actor, signed, Outcome::Done, "why").about(Some(&key)) };
-        let line = AuditLine::of(&event);
+        let line = entry(&event);
         assert!(line.time_ms > 1_600_000_000_000);
-        let expected = AuditLine {
+        let expected = AuditEntry {
             time_ms: line.time_ms,
-            door: Some("api".to_owned()),
+            door: Some("api"),
             identity: "node".to_owned(),
             proof: "node",
             address: None,
-            operation: "VOLUNTARY_EXIT".to_owned(),
+            operation: "VOLUNTARY_EXIT",
             key: Some(key),
             log_index: Some(9),
             outcome: "done",
@@ -139,10 +112,10 @@ mod tests {
     fn what_callers_choose_is_cut() {
         let long = "é".repeat(100_000);
         let actor = Actor { identity: "x".repeat(100_000), ..Actor::node() };
-        let line = AuditLine::of(&Event::new(&actor, Operation::Access, Outcome::Refused, &long));
+        let line = entry(&Event::new(&actor, Operation::Access, Outcome::Refused, &long));
         assert_eq!((line.reason.len(), line.identity.len()), (REASON_BYTES_MAX, IDENTITY_BYTES_MAX));
         let odd = format!("x{long}");
-        let line = AuditLine::of(&Event::new(&actor, Operation::Access, Outcome::Refused, &odd));
+        let line = entry(&Event::new(&actor, Operation::Access, Outcome::Refused, &odd));
         assert_eq!(line.reason.len(), REASON_BYTES_MAX - 1, "no half character");
     }
 }

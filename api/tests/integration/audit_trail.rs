@@ -4,9 +4,10 @@ use crate::support::keystores::{KEYSTORES, delete_keys, enabled, history, import
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
 use crate::support::{Ask, LONG, Node, get, post, sign_path};
 use axum::Router;
-use consigner_api::audit::{AuditLine, AuditSink, Auditor};
+use consigner_api::audit::{AuditSink, Auditor};
 use consigner_api::{AlreadyRunning, ReloadStatus, Reloader, router};
 use consigner_keys::development::interop_secret;
+use consigner_rules::AuditEntry;
 use futures::future::{BoxFuture, pending};
 use http::Method;
 use http::header::{HOST, RETRY_AFTER};
@@ -17,7 +18,7 @@ use std::sync::{Arc, Mutex};
 /// A sink whose disk can be made to fail.
 #[derive(Default)]
 struct Sink {
-    lines: Mutex<Vec<AuditLine>>,
+    lines: Mutex<Vec<AuditEntry>>,
     is_full: AtomicBool,
     is_hanging: AtomicBool,
     /// Fails every record except intents.
@@ -25,11 +26,11 @@ struct Sink {
 }
 
 impl AuditSink for Sink {
-    fn note(&self, line: AuditLine) {
+    fn note(&self, line: AuditEntry) {
         self.lines.lock().unwrap().push(line);
     }
 
-    fn keep(&self, line: AuditLine) -> BoxFuture<'_, Result<(), String>> {
+    fn keep(&self, line: AuditEntry) -> BoxFuture<'_, Result<(), String>> {
         if self.is_hanging.load(Ordering::SeqCst) {
             return Box::pin(pending());
         }
@@ -43,13 +44,13 @@ impl AuditSink for Sink {
 }
 
 impl Sink {
-    fn take(&self) -> Vec<AuditLine> {
+    fn take(&self) -> Vec<AuditEntry> {
         std::mem::take(&mut self.lines.lock().unwrap())
     }
 
     /// Operation and outcome of each record since the last call.
     fn told(&self) -> Vec<(String, &'static str)> {
-        self.take().into_iter().map(|line| (line.operation, line.outcome)).collect()
+        self.take().into_iter().map(|line| (line.operation.to_owned(), line.outcome)).collect()
     }
 }
 
@@ -107,10 +108,10 @@ async fn signatures_that_are_more_than_a_duty_are_lines_and_duties_are_not() {
             continue;
         };
         let [line] = lines.try_into().unwrap_or_else(|lines| panic!("{lines:?}"));
-        assert_eq!((line.operation.as_str(), line.outcome), (operation, "done"));
+        assert_eq!((line.operation, line.outcome), (operation, "done"));
         assert_eq!((line.identity.as_str(), line.proof), ("client", "certificate"));
         assert_eq!(line.key, Some(interop_secret(0).public_key()));
-        assert_eq!(line.door.as_deref(), Some("api"));
+        assert_eq!(line.door, Some("api"));
         assert_eq!(line.address, Some("127.0.0.1:5555".parse().unwrap()));
     }
 }
@@ -156,8 +157,8 @@ async fn refused_callers_are_lines() {
     for (ask, status, operation) in cases {
         assert_eq!(ask.through(&router).await.status, status, "{operation}");
         let [line] = sink.take().try_into().unwrap_or_else(|lines| panic!("{operation}: {lines:?}"));
-        assert_eq!((line.operation.as_str(), line.outcome), (operation, "refused"));
-        assert_eq!(line.door.as_deref(), Some("api"), "{operation}");
+        assert_eq!((line.operation, line.outcome), (operation, "refused"));
+        assert_eq!(line.door, Some("api"), "{operation}");
         assert!(!line.reason.is_empty());
     }
 }

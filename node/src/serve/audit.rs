@@ -6,13 +6,13 @@
 mod opening;
 
 use crate::config::AuditConfig;
-use consigner_api::audit::{AuditLine, AuditSink};
+use consigner_api::audit::AuditSink;
 use consigner_raft::Cluster;
 use consigner_rules::command::{AuditAnchor, Rejection};
 use consigner_rules::primitives::ClusterId;
-use consigner_rules::{Command, Outcome};
+use consigner_rules::{AuditEntry, Command, Outcome};
 use consigner_storage::audit::Lookup;
-use consigner_storage::{AuditEntry, AuditError, AuditOptions};
+use consigner_storage::{AuditError, AuditOptions};
 use futures::future::{self, BoxFuture};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use opening::LazyLog;
@@ -207,14 +207,14 @@ pub fn describe() {
 }
 
 impl AuditSink for NodeAudit {
-    fn note(&self, line: AuditLine) {
+    fn note(&self, entry: AuditEntry) {
         match self.log.log() {
-            Ok(log) => log.append(entry(line)),
+            Ok(log) => log.append(entry),
             Err(_not_open) => self.log.leave_out(),
         }
     }
 
-    fn keep(&self, line: AuditLine) -> BoxFuture<'_, Result<(), String>> {
+    fn keep(&self, entry: AuditEntry) -> BoxFuture<'_, Result<(), String>> {
         let log = match self.log.log() {
             Ok(log) => log,
             Err(reason) => {
@@ -229,26 +229,10 @@ impl AuditSink for NodeAudit {
             // The caller may have hung up; the line is written anyway.
             drop(answer.send(result));
         });
-        log.append_durably(entry(line), done);
+        log.append_durably(entry, done);
         Box::pin(async move {
             let written = answered.await.map_err(|_| "the writer of the audit is gone".to_owned())?;
             written.map(drop).map_err(|error| error.to_string())
         })
-    }
-}
-
-fn entry(line: AuditLine) -> AuditEntry {
-    let AuditLine { time_ms, door, identity, proof, address, operation, key, log_index, outcome, reason } = line;
-    AuditEntry {
-        time_ms,
-        door,
-        identity,
-        proof: proof.to_owned(),
-        address: address.map(|address| address.to_string()),
-        operation,
-        key: key.map(|key| key.to_string()),
-        log_index,
-        outcome: outcome.to_owned(),
-        reason,
     }
 }

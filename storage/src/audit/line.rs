@@ -4,9 +4,9 @@
 //! has a signature before its hash, over the bytes up to `,"signature":"`.
 
 use aws_lc_rs::digest::{SHA256, digest};
+use consigner_rules::AuditEntry;
 use serde::{Deserialize, Serialize};
 
-use super::entry::AuditEntry;
 use super::key::{SIGNATURE_FIELD, is_signed, unhex};
 use crate::records::{ChainHead, Link};
 

@@ -3,17 +3,20 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::{self, JoinHandle};
 
+use consigner_rules::AuditEntry;
 use consigner_rules::command::AuditAnchor;
 
-use super::entry::{AuditEntry, AuditStats};
 use super::error::AuditError;
 use super::open;
 use super::options::AuditOptions;
-use super::queue::{Queue, Request, Written};
+use super::queue::{AuditStats, Queue, Request, Written};
 use super::read::{self, Lookup};
 use super::writer::Writer;
 use crate::disk::{Disk, DiskLock};
 use crate::records::{Directory, failed};
+
+/// Longer than any certificate subject in use.
+const FIELD_BYTES_MAX: usize = 2048;
 
 /// An open audit log. Dropping it writes what is queued and a last checkpoint.
 pub struct AuditLog {
@@ -44,12 +47,12 @@ impl AuditLog {
 
     /// Writes a line soon. Never waits: if the queue is full the line is counted, and the count becomes a line.
     pub fn append(&self, entry: AuditEntry) {
-        self.queue.append(entry.bounded());
+        self.queue.append(bounded(entry));
     }
 
     /// Writes a line, and calls `done` when it would survive a power cut.
     pub fn append_durably(&self, entry: AuditEntry, done: Written) {
-        self.queue.submit(Request::Line(Box::new(entry.bounded()), Some(done)));
+        self.queue.submit(Request::Line(Box::new(bounded(entry)), Some(done)));
     }
 
     /// Starts a new segment numbered above `after`, because the caller knows of lines that are not here.
@@ -87,4 +90,13 @@ impl Drop for AuditLog {
     fn drop(&mut self) {
         self.close();
     }
+}
+
+/// Truncates the texts that callers choose.
+fn bounded(mut entry: AuditEntry) -> AuditEntry {
+    for text in [&mut entry.identity, &mut entry.reason].into_iter().filter(|text| text.len() > FIELD_BYTES_MAX) {
+        text.truncate(text.floor_char_boundary(FIELD_BYTES_MAX));
+        text.push('…');
+    }
+    entry
 }

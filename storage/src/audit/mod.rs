@@ -8,7 +8,6 @@
 //! anchors, which the cluster keeps.
 
 mod chain;
-mod entry;
 mod error;
 mod files;
 mod head;
@@ -27,12 +26,11 @@ mod writer;
 #[cfg(test)]
 mod tests;
 
-pub use entry::{AuditEntry, AuditStats};
 pub use error::{AuditError, LineLocation};
 pub use log::AuditLog;
 pub use open::check_owner;
 pub use options::AuditOptions;
-pub use queue::Written;
+pub use queue::{AuditStats, Written};
 pub use read::{Lookup, read_lines};
 pub use report::{Expect, VerifyReport};
 pub use verify::verify;

@@ -4,7 +4,8 @@ use std::collections::VecDeque;
 use std::sync::{Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use super::entry::{AuditEntry, AuditStats};
+use consigner_rules::AuditEntry;
+
 use super::error::AuditError;
 use super::options::BATCH_BYTES;
 use crate::records::ChainHead;
@@ -20,6 +21,27 @@ const LINE_OVERHEAD_BYTES: usize = 640;
 
 /// Called once with the number of the line when it is durable, or with the reason why it is not. Must not block.
 pub type Written = Box<dyn FnOnce(Result<u64, AuditError>) + Send>;
+
+/// Counters since open.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub struct AuditStats {
+    /// Lines on the disk, checkpoints and notes included.
+    pub lines: u64,
+    /// Writes with their fdatasync.
+    pub batches: u64,
+    /// Lines that were not written: the queue was full, or the disk failed.
+    pub left_out: u64,
+    /// Writes, fsyncs or other file operations that failed.
+    pub write_errors: u64,
+    /// Segments started because the chain was broken.
+    pub breaks: u64,
+    /// Torn tails that were cut at open.
+    pub torn: u64,
+    /// Entries that wait for the writer now.
+    pub queued: u64,
+    /// Whether the last write failed and the log waits to try a fresh file.
+    pub failing: bool,
+}
 
 pub(super) enum Request {
     Line(Box<AuditEntry>, Option<Written>),

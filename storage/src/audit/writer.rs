@@ -8,8 +8,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use consigner_base::backoff::Backoff;
+use consigner_rules::AuditEntry;
 
-use super::entry::AuditEntry;
 use super::error::AuditError;
 use super::files::{first_line, name};
 use super::head;

@@ -1,6 +1,7 @@
 //! Opens the audit log in the background: a disk that fails or hangs must not keep a signer from starting or stopping.
 
-use consigner_storage::{AuditEntry, AuditError, AuditLog, AuditOptions, AuditStats, RealDisk};
+use consigner_rules::AuditEntry;
+use consigner_storage::{AuditError, AuditLog, AuditOptions, AuditStats, RealDisk};
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
@@ -105,9 +106,9 @@ impl LazyLog {
             log.append(AuditEntry {
                 time_ms: consigner_base::time::now_ms(),
                 identity: "node".to_owned(),
-                proof: "node".to_owned(),
-                operation: "audit_open".to_owned(),
-                outcome: "done".to_owned(),
+                proof: "node",
+                operation: "audit_open",
+                outcome: "done",
                 reason: format!("the record was opened late, {left_out} lines were left out before: {reason}"),
                 ..AuditEntry::default()
             });

@@ -64,7 +64,8 @@ fn opened(config: &Config) -> Vec<(&'static str, &Path)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_api::audit::{AuditLine, AuditSink};
+    use consigner_api::audit::AuditSink;
+    use consigner_rules::AuditEntry;
     use futures::future::BoxFuture;
     use std::sync::{Arc, Mutex};
 
@@ -72,11 +73,11 @@ mod tests {
     struct Lines(Mutex<Vec<(String, &'static str, String)>>);
 
     impl AuditSink for Lines {
-        fn note(&self, line: AuditLine) {
-            self.0.lock().unwrap().push((line.operation, line.outcome, line.reason));
+        fn note(&self, line: AuditEntry) {
+            self.0.lock().unwrap().push((line.operation.to_owned(), line.outcome, line.reason));
         }
 
-        fn keep(&self, line: AuditLine) -> BoxFuture<'_, Result<(), String>> {
+        fn keep(&self, line: AuditEntry) -> BoxFuture<'_, Result<(), String>> {
             self.note(line);
             Box::pin(async { Ok(()) })
         }

@@ -10,12 +10,13 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
+use consigner_rules::AuditEntry;
 use consigner_rules::command::AuditAnchor;
 
 use super::files::{self, name};
 use super::report::{Expect, VerifyReport};
 use super::verify::{verify, verify_on};
-use super::{AuditEntry, AuditError, AuditLog, AuditOptions, LineLocation, Lookup};
+use super::{AuditError, AuditLog, AuditOptions, LineLocation, Lookup};
 use crate::disk::{Disk, SimDisk, read_file};
 use crate::records::{Directory, Finding};
 
@@ -55,14 +56,14 @@ fn open(disk: &SimDisk) -> Result<AuditLog, AuditError> {
 fn entry(number: u64) -> AuditEntry {
     AuditEntry {
         time_ms: 1_700_000_000_000 + number,
-        door: Some("api".to_owned()),
+        door: Some("api"),
         identity: format!("vc-{}", number % 3),
-        proof: "certificate".to_owned(),
-        address: Some("10.0.0.1:4711".to_owned()),
-        operation: "BLOCK_V2".to_owned(),
-        key: Some(format!("0x{:096x}", number % 5)),
+        proof: "certificate",
+        address: Some("10.0.0.1:4711".parse().unwrap()),
+        operation: "BLOCK_V2",
+        key: Some(format!("0x{:096x}", number % 5).parse().unwrap()),
         log_index: Some(number),
-        outcome: if number.is_multiple_of(4) { "refused" } else { "done" }.to_owned(),
+        outcome: if number.is_multiple_of(4) { "refused" } else { "done" },
         reason: format!("reason {number}"),
     }
 }

@@ -1,0 +1,31 @@
+//! An entry of the audit log, as `api` produces it and `storage` writes it. The order of its fields is part of format 1.
+
+use crate::primitives::PublicKey;
+use serde::Serialize;
+use std::net::SocketAddr;
+
+/// One decision. Never a secret: what is written here is shipped elsewhere and read by many.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Serialize)]
+pub struct AuditEntry {
+    /// When it happened, in milliseconds since 1970 by this machine's clock; information only.
+    #[serde(skip)]
+    pub time_ms: u64,
+    /// The listener that the request came through.
+    pub door: Option<&'static str>,
+    /// The caller.
+    pub identity: String,
+    /// How the caller authenticated: `certificate`, `token`, `node`, ...
+    pub proof: &'static str,
+    /// The caller's address.
+    pub address: Option<SocketAddr>,
+    /// What was requested.
+    pub operation: &'static str,
+    /// The validator, if the entry is about one.
+    pub key: Option<PublicKey>,
+    /// The index of the Raft entry that decided it.
+    pub log_index: Option<u64>,
+    /// `done`, `refused`, ...
+    pub outcome: &'static str,
+    /// Details for people.
+    pub reason: String,
+}
