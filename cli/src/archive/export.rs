@@ -4,9 +4,9 @@
 //! rows come last.
 
 use super::local::{Tail, read_rows};
-use super::maxima::Maxima;
 use super::source::{LocalArchive, Source, SourceArgs};
 use crate::exit::{CommandResult, usage};
+use crate::history::maxima::{Marks, Maxima};
 use crate::history::{KeysArgs, Sink};
 use crate::records::printed_json;
 use crate::{Exit, output};
@@ -168,7 +168,7 @@ impl Export {
     }
 }
 
-fn history(public_key: PublicKey, [slot, source, target]: super::maxima::Marks) -> HistoryImport {
+fn history(public_key: PublicKey, [slot, source, target]: Marks) -> HistoryImport {
     HistoryImport {
         public_key,
         block: slot.map(|slot| ImportedBlock { slot, signing_root: None }),

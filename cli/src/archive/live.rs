@@ -4,7 +4,7 @@
 //! watermarks before  <=  maxima of the archive and of the rows after it  <=  watermarks after
 //! ```
 
-use super::maxima::{Maxima, parse};
+use crate::history::maxima::{Maxima, parse};
 use consigner_api::client::records::{self, KeySelection};
 use consigner_api::client::{CallError, ClusterClient, archive};
 use consigner_api::wire::File;

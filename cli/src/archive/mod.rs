@@ -9,7 +9,6 @@ mod export;
 mod filter;
 mod live;
 mod local;
-mod maxima;
 mod migrate;
 #[cfg(feature = "postgres")]
 mod origin;

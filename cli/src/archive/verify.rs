@@ -2,11 +2,11 @@
 
 use super::live::{Compared, Live};
 use super::local::{missing_rows, read_rows};
-use super::maxima::Maxima;
 use super::source::{LocalArchive, Source, SourceArgs};
 use crate::Exit;
 use crate::access::AccessArgs;
 use crate::exit::CommandResult;
+use crate::history::maxima::Maxima;
 use crate::records::{print_line, printed_json, verify_progress};
 use clap::Args;
 use consigner_base::error::Result;

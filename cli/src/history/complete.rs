@@ -4,6 +4,7 @@
 //! The file is written as the pages arrive, so a validator may be listed more than once. Importers merge such entries
 //! (EIP-3076 has tests for it).
 
+use super::maxima::{Maxima, parse};
 use super::sink::Sink;
 use consigner_api::client::ClusterClient;
 use consigner_api::client::records::{self, KeySelection};
@@ -44,21 +45,13 @@ impl Exported {
     }
 }
 
-/// The highest slot and epochs written so far.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-struct Maxima {
-    slot: Option<u64>,
-    source: Option<u64>,
-    target: Option<u64>,
-}
-
 /// Records buffered for the file.
 #[derive(Default)]
 struct Gathered {
     waiting: BTreeMap<String, Validator>,
     count: usize,
     written: u64,
-    maxima: BTreeMap<String, Maxima>,
+    maxima: Maxima,
 }
 
 /// Writes all records that one node has, and the maxima that cover the rest.
@@ -76,7 +69,7 @@ pub(super) async fn export(client: &ClusterClient, which: &KeySelection, to: Opt
             bail!("node {} answered after node {node}: name one node, not a load balancer", page.node);
         }
         // A gap may be filled between two pages; its records are still missing from the earlier page.
-        complete_from = number(&page.complete_from_log_index)?.max(complete_from);
+        complete_from = parse::<u64>(&page.complete_from_log_index)?.max(complete_from);
         gathered.take(page.interchange)?;
         gathered.write(&mut sink, GATHERED_MAX)?;
         let Some(next) = page.next else { break };
@@ -95,21 +88,10 @@ pub(super) async fn export(client: &ClusterClient, which: &KeySelection, to: Opt
     })
 }
 
-fn number(text: &str) -> Result<u64> {
-    text.parse().ok().with_context(|| format!("the answer is not understood: {text:?} is no number"))
-}
-
 impl Gathered {
     fn take(&mut self, file: File) -> Result<()> {
+        self.maxima.add_file(&file)?;
         for mut validator in file.data {
-            let maxima = self.maxima.entry(validator.pubkey.clone()).or_default();
-            for block in &validator.signed_blocks {
-                maxima.slot = maxima.slot.max(Some(number(&block.slot)?));
-            }
-            for vote in &validator.signed_attestations {
-                maxima.source = maxima.source.max(Some(number(&vote.source_epoch)?));
-                maxima.target = maxima.target.max(Some(number(&vote.target_epoch)?));
-            }
             self.count += validator.signed_blocks.len() + validator.signed_attestations.len();
             let known = self
                 .waiting
@@ -125,13 +107,13 @@ impl Gathered {
     fn cover(&mut self, minimal: File) -> Result<()> {
         let mut missing = Vec::new();
         for mut validator in minimal.data {
-            let known = self.maxima.get(&validator.pubkey).copied().unwrap_or_default();
+            let [slot, source, target] = self.maxima.get(&parse(&validator.pubkey)?);
             // Keeps an unparsable number, so that `take` refuses it.
             let is_above = |text: &str, known| text.parse::<u64>().ok().is_none_or(|number| Some(number) > known);
-            validator.signed_blocks.retain(|block| is_above(&block.slot, known.slot));
-            validator.signed_attestations.retain(|vote| {
-                is_above(&vote.source_epoch, known.source) || is_above(&vote.target_epoch, known.target)
-            });
+            validator.signed_blocks.retain(|block| is_above(&block.slot, slot));
+            validator
+                .signed_attestations
+                .retain(|vote| is_above(&vote.source_epoch, source) || is_above(&vote.target_epoch, target));
             if !(validator.signed_blocks.is_empty() && validator.signed_attestations.is_empty()) {
                 missing.push(validator);
             }

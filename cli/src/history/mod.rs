@@ -6,6 +6,7 @@ mod export;
 mod files;
 mod import;
 mod import_report;
+pub(crate) mod maxima;
 mod sink;
 mod watermark;
 #[cfg(feature = "postgres")]

@@ -7,20 +7,20 @@ use consigner_rules::{AgreedDuty, Change, PublicKey};
 use std::collections::BTreeMap;
 
 /// Greatest slot, source epoch, target epoch.
-pub(super) type Marks = [Option<u64>; 3];
+pub(crate) type Marks = [Option<u64>; 3];
 
 /// Their names, in this order.
 const NAMES: [&str; 3] = ["slot", "source epoch", "target epoch"];
 
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct Maxima {
+pub(crate) struct Maxima {
     of: BTreeMap<PublicKey, Marks>,
     /// The floor set after a restore; it applies to every validator.
     floor: Marks,
 }
 
 impl Maxima {
-    pub(super) fn add_change(&mut self, change: &Change) {
+    pub(crate) fn add_change(&mut self, change: &Change) {
         if let Some(signed) = change.signed() {
             let marks = match signed.duty {
                 AgreedDuty::Block { slot } => [Some(slot), None, None],
@@ -39,15 +39,16 @@ impl Maxima {
         }
     }
 
-    pub(super) fn add_history(&mut self, history: &HistoryImport) {
+    pub(crate) fn add_history(&mut self, history: &HistoryImport) {
         let slot = history.block.map(|block| block.slot);
         let votes = history.attestation.map(|votes| (votes.max_source_epoch, votes.max_target_epoch));
         self.raise(history.public_key, [slot, votes.map(|votes| votes.0), votes.map(|votes| votes.1)]);
     }
 
-    pub(super) fn add_file(&mut self, file: &File) -> Result<()> {
+    pub(crate) fn add_file(&mut self, file: &File) -> Result<()> {
         for validator in &file.data {
             let key = parse(&validator.pubkey)?;
+            self.raise(key, [None; 3]);
             for block in &validator.signed_blocks {
                 self.raise(key, [Some(parse(&block.slot)?), None, None]);
             }
@@ -59,7 +60,7 @@ impl Maxima {
     }
 
     /// The watermarks of a live cluster.
-    pub(super) fn of_lines(lines: &[ValidatorWatermarks]) -> Result<Self> {
+    pub(crate) fn of_lines(lines: &[ValidatorWatermarks]) -> Result<Self> {
         let mut maxima = Self::default();
         for line in lines {
             let key = parse(&line.pubkey)?;
@@ -72,12 +73,12 @@ impl Maxima {
     }
 
     /// How many validators are named.
-    pub(super) fn len(&self) -> usize {
+    pub(crate) fn len(&self) -> usize {
         self.of.len()
     }
 
     /// The maxima of one validator, including the floor.
-    pub(super) fn get(&self, key: &PublicKey) -> Marks {
+    pub(crate) fn get(&self, key: &PublicKey) -> Marks {
         let mut marks = self.of.get(key).copied().unwrap_or_default();
         if self.of.contains_key(key) {
             raised(&mut marks, self.floor);
@@ -86,17 +87,17 @@ impl Maxima {
     }
 
     /// Drops the floor.
-    pub(super) fn without_floor(self) -> Self {
+    pub(crate) fn without_floor(self) -> Self {
         Self { floor: [None; 3], ..self }
     }
 
     /// The maxima of each validator, including the floor.
-    pub(super) fn iter(&self) -> impl Iterator<Item = (PublicKey, Marks)> + '_ {
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (PublicKey, Marks)> + '_ {
         self.of.keys().map(|key| (*key, self.get(key)))
     }
 
     /// Describes each number that is higher here than in `other`, with `lacking` between the two values.
-    pub(super) fn beyond<'a>(&'a self, other: &'a Self, lacking: &'a str) -> impl Iterator<Item = String> + 'a {
+    pub(crate) fn beyond<'a>(&'a self, other: &'a Self, lacking: &'a str) -> impl Iterator<Item = String> + 'a {
         self.iter().flat_map(move |(key, marks)| {
             let theirs = other.get(&key);
             let named = NAMES.into_iter().zip(marks.into_iter().zip(theirs.into_iter().zip(other.floor)));
@@ -120,7 +121,7 @@ fn raised(known: &mut Marks, marks: Marks) {
 }
 
 /// Parses a number, key or hash that a node sent as text.
-pub(super) fn parse<T: std::str::FromStr>(text: &str) -> Result<T> {
+pub(crate) fn parse<T: std::str::FromStr>(text: &str) -> Result<T> {
     text.parse().ok().with_context(|| format!("the cluster's answer is not understood: {text:?}"))
 }
 
