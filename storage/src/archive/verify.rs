@@ -16,7 +16,7 @@ use super::numeric::Uint;
 use super::project::{Marks, Table};
 use super::read::{Gap, gaps, unsigned};
 use super::rows::{Stored, select};
-use super::session::{Parameter, Transaction, column, fixed};
+use super::session::{Transaction, column, fixed};
 use super::verify_report::{RowLocation, VerifyReport};
 use super::verify_walk::{Batch, Walk};
 use super::{Archive, ArchiveError, ArchivedCluster};
@@ -36,25 +36,24 @@ const BASELINES: &str = "SELECT t.last_index, t.validator,
         t.slot, t.source_epoch, t.target_epoch, t.content
     FROM consigner.baselines t";
 
-/// Verifies all rows of a cluster, up to the current end. `mark` is the replicated cursor, read before this call so
+/// Verifies all rows of a cluster, up to the current end. `confirmed` is the replicated cursor, read before this call so
 /// that the archive cannot be behind it.
 ///
 /// Faults are in the report; an error says nothing about the archive. The connection's deadline applies per statement.
 pub async fn verify(
     archive: &mut Archive,
-    lineage: &ArchivedCluster,
-    mark: Option<ArchiveCursor>,
+    cluster: &ArchivedCluster,
+    confirmed: Option<ArchiveCursor>,
     mut progress: impl FnMut(u64, u64),
 ) -> Result<VerifyReport, ArchiveError> {
     let transaction = archive.begin_read(WHAT).await?.with_deadline_per_statement();
-    let reader = Reader { transaction: &transaction, lineage: lineage.id };
-    let total = reader.total().await?;
-    let mut batches = reader.cursor("consigner_batches", BATCHES, "last_index, after_index").await?;
-    let mut rows = Rows::open(&reader).await?;
-    let mut walk = Walk::new(lineage, mark);
-    while let Some(batch) = batches.next(&reader, batch).await? {
+    let total = unsigned(transaction.value(TOTAL, &[(&cluster.id, Type::INT4)]).await?)?;
+    let mut batches = Cursor::open(&transaction, cluster.id, "batches", BATCHES, "last_index, after_index").await?;
+    let mut rows = Rows::open(&transaction, cluster.id).await?;
+    let mut walk = Walk::new(cluster, confirmed);
+    while let Some(batch) = batches.next(batch).await? {
         walk.begin_batch(&batch);
-        while let Some(row) = rows.next(&reader, batch.end.index.cast_signed()).await? {
+        while let Some(row) = rows.next(batch.end.index.cast_signed()).await? {
             walk.add_row(Some(&batch), row);
             if walk.report.rows.is_multiple_of(FETCHED as u64) {
                 progress(walk.report.rows, total);
@@ -63,12 +62,12 @@ pub async fn verify(
         walk.end_batch(&batch);
         progress(walk.report.rows, total);
     }
-    while let Some(row) = rows.next(&reader, i64::MAX).await? {
+    while let Some(row) = rows.next(i64::MAX).await? {
         walk.add_row(None, row);
     }
-    walk.end_chain(gaps(&transaction, lineage.id).await?);
-    baselines(&reader, &mut walk).await?;
-    strays(&reader, &mut walk).await?;
+    walk.end_chain(gaps(&transaction, cluster.id).await?);
+    baselines(&transaction, cluster.id, &mut walk).await?;
+    strays(&transaction, &mut walk).await?;
     Ok(walk.into_report())
 }
 
@@ -78,81 +77,57 @@ fn batch(row: &Row) -> Result<Batch, ArchiveError> {
     Ok(Batch { after: number(0)?, rows: number(2)?, chain_before: Root(fixed(row, 4)?), end, is_gap: column(row, 6)? })
 }
 
-/// The transaction, and the cluster that it reads.
-struct Reader<'t> {
+/// A server-side cursor, fetched in parts. It ends with the transaction, so it works through a pooler.
+struct Cursor<'t> {
     transaction: &'t Transaction<'t>,
-    lineage: i32,
-}
-
-impl Reader<'_> {
-    async fn total(&self) -> Result<u64, ArchiveError> {
-        let values = [(&self.lineage as _, Type::INT4)];
-        let rows = self.transaction.query(TOTAL, &values).await?;
-        rows.first().map_or(Ok(0), |row| unsigned(column(row, 0)?))
-    }
-
-    /// The single number that a query returns, if any.
-    async fn number(&self, question: &str, values: &[Parameter<'_>]) -> Result<Option<i32>, ArchiveError> {
-        let rows = self.transaction.query(question, values).await?;
-        rows.first().map_or(Ok(None), |row| column(row, 0))
-    }
-
-    /// Opens a cursor over this cluster's rows `t`. It ends with the transaction, so it works through a pooler.
-    async fn cursor(&self, name: &str, question: &str, order: &str) -> Result<Cursor, ArchiveError> {
-        let declared = format!(
-            "DECLARE {name} NO SCROLL CURSOR FOR {question} WHERE t.cluster = {} ORDER BY {order}",
-            self.lineage
-        );
-        self.transaction.script(&declared).await?;
-        let fetch = format!("FETCH FORWARD {FETCHED} FROM {name}");
-        Ok(Cursor { fetch, rows: VecDeque::new(), over: false })
-    }
-}
-
-/// A server-side cursor, fetched in parts.
-struct Cursor {
     fetch: String,
     rows: VecDeque<Row>,
-    over: bool,
+    is_exhausted: bool,
 }
 
-impl Cursor {
-    async fn fill(&mut self, reader: &Reader<'_>) -> Result<(), ArchiveError> {
-        if self.rows.is_empty() && !self.over {
-            self.rows = reader.transaction.query(&self.fetch, &[]).await?.into();
-            self.over = self.rows.len() < FETCHED;
-        }
-        Ok(())
+impl<'t> Cursor<'t> {
+    /// Opens a cursor over the rows `t` that `query` has of one cluster.
+    async fn open(
+        transaction: &'t Transaction<'t>,
+        cluster: i32,
+        name: &str,
+        query: &str,
+        order: &str,
+    ) -> Result<Self, ArchiveError> {
+        let query = format!("{query} WHERE t.cluster = {cluster} ORDER BY {order}");
+        transaction.script(&format!("DECLARE consigner_{name} NO SCROLL CURSOR FOR {query}")).await?;
+        let fetch = format!("FETCH FORWARD {FETCHED} FROM consigner_{name}");
+        Ok(Self { transaction, fetch, rows: VecDeque::new(), is_exhausted: false })
     }
 
-    async fn next<T>(
-        &mut self,
-        reader: &Reader<'_>,
-        of: impl Fn(&Row) -> Result<T, ArchiveError>,
-    ) -> Result<Option<T>, ArchiveError> {
-        self.fill(reader).await?;
-        self.rows.pop_front().as_ref().map(of).transpose()
+    async fn next<T>(&mut self, parse: impl Fn(&Row) -> Result<T, ArchiveError>) -> Result<Option<T>, ArchiveError> {
+        if self.rows.is_empty() && !self.is_exhausted {
+            self.rows = self.transaction.query(&self.fetch, &[]).await?.into();
+            self.is_exhausted = self.rows.len() < FETCHED;
+        }
+        self.rows.pop_front().as_ref().map(parse).transpose()
     }
 }
 
 /// Merges the rows of all tables in log order.
-struct Rows(Vec<(Table, Cursor, Option<Stored>)>);
+struct Rows<'t>(Vec<(Table, Cursor<'t>, Option<Stored>)>);
 
-impl Rows {
-    async fn open(reader: &Reader<'_>) -> Result<Self, ArchiveError> {
+impl<'t> Rows<'t> {
+    async fn open(transaction: &'t Transaction<'t>, cluster: i32) -> Result<Self, ArchiveError> {
         let mut tables = Vec::new();
         for table in Table::ALL {
-            let name = format!("consigner_{}", table.name());
-            tables.push((table, reader.cursor(&name, &select(table), "t.log_index, t.ordinal").await?, None));
+            let query = select(table);
+            let cursor = Cursor::open(transaction, cluster, table.name(), &query, "t.log_index, t.ordinal").await?;
+            tables.push((table, cursor, None));
         }
         Ok(Self(tables))
     }
 
     /// The next row, unless its log index is above `upto`.
-    async fn next(&mut self, reader: &Reader<'_>, upto: i64) -> Result<Option<Stored>, ArchiveError> {
+    async fn next(&mut self, upto: i64) -> Result<Option<Stored>, ArchiveError> {
         for (table, cursor, next) in &mut self.0 {
             if next.is_none() {
-                *next = cursor.next(reader, |row| Stored::of(*table, row)).await?;
+                *next = cursor.next(|row| Stored::of(*table, row)).await?;
             }
         }
         let candidates = self.0.iter_mut().map(|(_, _, next)| next).filter(|next| next.is_some());
@@ -163,16 +138,16 @@ impl Rows {
 
 /// Reports each unknown cluster number once: its rows are in no chain, but show in every view. Other known clusters are
 /// verified separately.
-async fn strays(reader: &Reader<'_>, walk: &mut Walk<'_>) -> Result<(), ArchiveError> {
-    let lineages = all(reader.transaction).await?;
+async fn strays(transaction: &Transaction<'_>, walk: &mut Walk<'_>) -> Result<(), ArchiveError> {
+    let clusters = all(transaction).await?;
     let tables = Table::ALL.map(Table::name).into_iter().chain(["batches", "gaps", "baselines"]);
     for table in tables {
         // Skips from number to number through the index, without reading the rows in between.
         let next = format!("SELECT min(cluster) FROM consigner.{table} WHERE cluster >= $1");
         let mut from = Some(i32::MIN);
         while let Some(least) = from {
-            let Some(number) = reader.number(&next, &[(&least, Type::INT4)]).await? else { break };
-            if !lineages.iter().any(|lineage| lineage.id == number) {
+            let Some(number) = transaction.value::<Option<i32>>(&next, &[(&least, Type::INT4)]).await? else { break };
+            if !clusters.iter().any(|cluster| cluster.id == number) {
                 let what =
                     format!("rows lie there under the cluster number {number}, which the table clusters does not have");
                 walk.fault(RowLocation { table: Some(table), ..RowLocation::default() }, what);
@@ -187,10 +162,10 @@ async fn strays(reader: &Reader<'_>, walk: &mut Walk<'_>) -> Result<(), ArchiveE
 }
 
 /// Baselines are not in the chain, so they are checked against their own content and the gaps.
-async fn baselines(reader: &Reader<'_>, walk: &mut Walk<'_>) -> Result<(), ArchiveError> {
-    let mut cursor = reader.cursor("consigner_baselines", BASELINES, "t.last_index, t.validator").await?;
+async fn baselines(transaction: &Transaction<'_>, cluster: i32, walk: &mut Walk<'_>) -> Result<(), ArchiveError> {
+    let mut cursor = Cursor::open(transaction, cluster, "baselines", BASELINES, "t.last_index, t.validator").await?;
     let known: BTreeMap<u64, u64> = walk.report.gaps.iter().map(|gap: &Gap| (gap.upto, gap.after)).collect();
-    while let Some((upto, validator, fault)) = cursor.next(reader, baseline).await? {
+    while let Some((upto, validator, fault)) = cursor.next(baseline).await? {
         let after = u64::try_from(upto).ok().and_then(|upto| Some((*known.get(&upto)?, upto)));
         let fault = if after.is_none() { Some("there is no such gap".to_owned()) } else { fault };
         if let Some(why) = fault {

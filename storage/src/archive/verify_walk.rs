@@ -32,7 +32,7 @@ impl Batch {
 
 pub(super) struct Walk<'a> {
     pub(super) report: VerifyReport,
-    lineage: &'a ArchivedCluster,
+    cluster: &'a ArchivedCluster,
     /// The chain computed from this batch's rows so far.
     computed: ArchiveCursor,
     /// Follows the chain that the batches state; its witness is the cluster's replicated cursor.
@@ -44,10 +44,10 @@ pub(super) struct Walk<'a> {
 }
 
 impl<'a> Walk<'a> {
-    pub(super) fn new(lineage: &'a ArchivedCluster, expected: Option<ArchiveCursor>) -> Self {
-        let begin = ArchiveCursor::begin(&lineage.cluster_id);
+    pub(super) fn new(cluster: &'a ArchivedCluster, expected: Option<ArchiveCursor>) -> Self {
+        let begin = ArchiveCursor::begin(&cluster.cluster_id);
         let report = VerifyReport {
-            lineage: lineage.cluster_id,
+            lineage: cluster.cluster_id,
             head: None,
             batches: 0,
             rows: 0,
@@ -59,7 +59,7 @@ impl<'a> Walk<'a> {
         let witness = expected.map(|cursor| Witness { name: "the cluster", head: cursor.into() });
         let mut walk = Self {
             report,
-            lineage,
+            cluster,
             computed: begin,
             verifier: Verifier::new(Some(begin.into()), witness),
             previous: None,
@@ -186,7 +186,7 @@ impl<'a> Walk<'a> {
         let describe = |cluster: &ClusterId, network: &str, genesis: &Root| {
             format!("cluster {cluster} on {network} with the genesis validators root {genesis}")
         };
-        let ArchivedCluster { cluster_id, network, genesis_validators_root, adopted, .. } = self.lineage;
+        let ArchivedCluster { cluster_id, network, genesis_validators_root, adopted, .. } = self.cluster;
         let listed = describe(cluster_id, network, genesis_validators_root);
         let network = if *adopted { network } else { &identity.network };
         let began = describe(&identity.cluster_id, network, &identity.genesis_validators_root);

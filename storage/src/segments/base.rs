@@ -11,7 +11,7 @@ use consigner_rules::archive::ArchiveCursor;
 use consigner_rules::primitives::ClusterId;
 
 use super::error::{SegmentError, SegmentFault};
-use super::format::{array_at, check_seal, mark_at, seal};
+use super::format::{array_at, check_seal, cursor_at, seal};
 use crate::disk::{Disk, OpenMode};
 use crate::records::Directory;
 
@@ -24,10 +24,15 @@ pub(crate) fn write_base(
     disk: &dyn Disk,
     dir: &Path,
     cluster_id: &ClusterId,
-    mark: &ArchiveCursor,
+    cursor: &ArchiveCursor,
 ) -> Result<(), SegmentError> {
-    let body: [&[u8]; 5] =
-        [&[0; 4], cluster_id.as_bytes(), &mark.index.to_le_bytes(), &mark.rows.to_le_bytes(), mark.chain.as_bytes()];
+    let body: [&[u8]; 5] = [
+        &[0; 4],
+        cluster_id.as_bytes(),
+        &cursor.index.to_le_bytes(),
+        &cursor.rows.to_le_bytes(),
+        cursor.chain.as_bytes(),
+    ];
     Ok(Directory::new(disk, dir).replace(NAME, &seal(MAGIC, &body.concat(), LEN), OpenMode::Replace)?)
 }
 
@@ -42,5 +47,5 @@ pub(super) fn read_base(dir: Directory<'_>, cluster_id: &ClusterId) -> Result<Op
     if found != *cluster_id {
         return Err(fault(format!("it is of another cluster, {found}")));
     }
-    Ok(Some(mark_at(&bytes, 32, 40)))
+    Ok(Some(cursor_at(&bytes, 32, 40)))
 }

@@ -68,7 +68,7 @@ impl Header {
         check_seal(bytes, HEADER, HEADER_MAGIC, "header")?;
         Ok(Self {
             cluster_id: ClusterId(array_at(bytes, 16)),
-            before: mark_at(bytes, 32, 48),
+            before: cursor_at(bytes, 32, 48),
             gap_from: u64_at(bytes, 40),
         })
     }
@@ -110,7 +110,7 @@ impl Footer {
             after: u64_at(bytes, 24),
             upto: u64_at(bytes, 32),
             entries: u64_at(bytes, 40),
-            end: mark_at(bytes, 32, 48),
+            end: cursor_at(bytes, 32, 48),
             oldest_ms: u64_at(bytes, 88),
             newest_ms: u64_at(bytes, 96),
             plain_bytes: u64_at(bytes, 104),
@@ -264,7 +264,7 @@ pub(super) fn to_u32(count: usize) -> u32 {
 }
 
 /// The chain's hash follows the count of rows.
-pub(super) fn mark_at(bytes: &[u8], index: usize, rows: usize) -> ArchiveCursor {
+pub(super) fn cursor_at(bytes: &[u8], index: usize, rows: usize) -> ArchiveCursor {
     ArchiveCursor { index: u64_at(bytes, index), rows: u64_at(bytes, rows), chain: Root(array_at(bytes, rows + 8)) }
 }
 

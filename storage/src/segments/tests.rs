@@ -24,8 +24,8 @@ fn sim() -> SimDisk {
     sim
 }
 
-fn write(sim: &SimDisk, mark: ArchiveCursor, after: u64, upto: u64) -> ArchiveCursor {
-    let mut writer = SegmentWriter::begin(sim, Path::new(DIR), LINEAGE, mark, after).unwrap();
+fn write(sim: &SimDisk, cursor: ArchiveCursor, after: u64, upto: u64) -> ArchiveCursor {
+    let mut writer = SegmentWriter::begin(sim, Path::new(DIR), LINEAGE, cursor, after).unwrap();
     for index in after + 1..=upto {
         writer.add(index, &row(index)).unwrap();
     }
@@ -40,9 +40,9 @@ fn reader(sim: &SimDisk) -> SegmentReader {
 #[test]
 fn rows_are_read_from_outside_and_damage_is_reported() {
     let sim = sim();
-    let mut mark = ArchiveCursor::begin(&LINEAGE);
+    let mut cursor = ArchiveCursor::begin(&LINEAGE);
     for (after, upto) in [(0, 10), (10, 20), (25, 30)] {
-        mark = write(&sim, mark, after, upto);
+        cursor = write(&sim, cursor, after, upto);
     }
     let rows: Vec<Row> = reader(&sim).map(Result::unwrap).collect();
     assert_eq!(rows.iter().map(|(index, _)| *index).collect::<Vec<_>>(), (1..=20).chain(26..=30).collect::<Vec<_>>());
@@ -51,7 +51,7 @@ fn rows_are_read_from_outside_and_damage_is_reported() {
     assert_eq!(reader(&sim).entries(), 25);
     let mut seen = Vec::new();
     let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |done, total| seen.push((done, total))).unwrap();
-    assert_eq!((report.mark, report.holes.as_slice(), report.damaged.len()), (mark, &[(20, 25)][..], 0));
+    assert_eq!((report.mark, report.holes.as_slice(), report.damaged.len()), (cursor, &[(20, 25)][..], 0));
     assert!(seen.last().is_some_and(|(done, total)| done <= total && *done > 0));
 
     let path = Path::new(DIR).join("00000000000000000010-00000000000000000020.seg");
@@ -92,9 +92,9 @@ fn a_file_that_does_not_continue_the_one_before_is_named() {
 #[test]
 fn a_segment_that_goes_away_while_it_is_read_is_passed_over() {
     let sim = sim();
-    let mut mark = ArchiveCursor::begin(&LINEAGE);
+    let mut cursor = ArchiveCursor::begin(&LINEAGE);
     for (after, upto) in [(0, 10), (10, 20), (20, 30)] {
-        mark = write(&sim, mark, after, upto);
+        cursor = write(&sim, cursor, after, upto);
     }
     let reader = reader(&sim);
     sim.remove(&Path::new(DIR).join("00000000000000000000-00000000000000000010.seg")).unwrap();
@@ -144,8 +144,8 @@ fn format_1_is_pinned() {
     let pinned = hex::decode(PINNED.concat()).unwrap();
     // The current writer produces the same bytes, except for differences between zstd versions.
     let again = sim();
-    let mark = ArchiveCursor { index: 5, rows: 4, ..ArchiveCursor::begin(&LINEAGE) };
-    let mut writer = SegmentWriter::begin(&again, Path::new(DIR), LINEAGE, mark, 5).unwrap();
+    let cursor = ArchiveCursor { index: 5, rows: 4, ..ArchiveCursor::begin(&LINEAGE) };
+    let mut writer = SegmentWriter::begin(&again, Path::new(DIR), LINEAGE, cursor, 5).unwrap();
     writer.add(7, &row(7)).unwrap();
     writer.add(8, &row(8)).unwrap();
     writer.finish(9).unwrap();

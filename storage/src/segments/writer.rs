@@ -32,15 +32,15 @@ pub(crate) struct SegmentWriter<'a> {
 }
 
 impl<'a> SegmentWriter<'a> {
-    /// Starts a segment after `after` that continues the chain `mark`. Entries in between become a gap in the chain.
+    /// Starts a segment after `after` that continues the chain `cursor`. Entries in between become a gap in the chain.
     pub(crate) fn begin(
         disk: &'a dyn Disk,
         dir: &'a Path,
         cluster_id: ClusterId,
-        mark: ArchiveCursor,
+        cursor: ArchiveCursor,
         after: u64,
     ) -> Result<Self, SegmentError> {
-        let mut header = Header { cluster_id, before: mark, gap_from: mark.index };
+        let mut header = Header { cluster_id, before: cursor, gap_from: cursor.index };
         header.before.skip(after);
         let temporary = format!("{after:020}.{TEMPORARY_EXTENSION}");
         let dir = Directory::new(disk, dir);
