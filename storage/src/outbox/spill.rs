@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Outbox, OutboxError, lock, since};
-use crate::segments::{Page, Ranges, Segment, SegmentError, SegmentFault, SegmentWriter};
+use crate::segments::{Page, Ranges, Segment, SegmentError, SegmentWriter};
 
 /// The store's size above which its oldest rows move to a segment, leaving half of it. Zeros spill everything.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -115,21 +115,13 @@ impl Outbox {
     }
 
     fn read_back(&self, name: &str) -> Result<Segment, SegmentError> {
-        let segment = self.open_segment(name)?;
+        let segment = Segment::open(&*self.disk, &self.dir, name, &self.cluster_id)?;
         let file = segment.file(&*self.disk)?;
         for block in segment.blocks_after(0) {
             segment.read_block(&*file, block)?;
         }
         let fault = segment.faults().first().cloned();
         fault.map_or(Ok(segment), |fault| Err(SegmentError::Fault(fault)))
-    }
-
-    fn open_segment(&self, name: &str) -> Result<Segment, SegmentError> {
-        let opened = Segment::open(&*self.disk, &self.dir, name, &self.cluster_id)?;
-        opened.map_err(|unfit| {
-            let why = format!("what was just written is not what is read: {unfit:?}");
-            SegmentError::Fault(SegmentFault { name: name.to_owned(), after: 0, upto: 0, why })
-        })
     }
 
     /// Removes from the store the rows that a segment holds identically. Duplicates arise from a crash between the two

@@ -32,8 +32,8 @@ impl Catalog {
         let mut catalog = Self::default();
         for name in &Directory::new(disk, dir).list(|name| name.ends_with(SUFFIX).then_some(name))? {
             match Segment::open(disk, dir, name, cluster_id) {
-                Ok(Ok(segment)) => catalog.segments.push(Arc::new(segment)),
-                Ok(Err(fault)) => catalog.faults.push(fault),
+                Ok(segment) => catalog.segments.push(Arc::new(segment)),
+                Err(SegmentError::Fault(fault)) => catalog.faults.push(fault),
                 Err(error) if error.is_not_found() => {}
                 Err(error) => catalog.faults.push(whole_file_fault(name, one_line(&error))),
             }

@@ -16,7 +16,7 @@ pub enum SegmentError {
     Io(#[from] FileError),
     /// A segment is damaged.
     #[error("archive: {0}")]
-    Fault(SegmentFault),
+    Fault(#[from] SegmentFault),
     /// Two rows of one log index differ.
     #[error("archive: there are two different rows of log index {0}")]
     Conflict(u64),
@@ -52,7 +52,7 @@ impl SegmentError {
 }
 
 /// A damaged file, or a damaged part of one. The file is kept.
-#[derive(Debug, Clone, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq, Error)]
 pub struct SegmentFault {
     /// Name of the file.
     pub name: String,

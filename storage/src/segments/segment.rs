@@ -28,23 +28,18 @@ pub(crate) struct Segment {
 }
 
 impl Segment {
-    /// The inner error says why the file is unusable.
-    pub(crate) fn open(
-        disk: &dyn Disk,
-        dir: &Path,
-        name: &str,
-        cluster_id: &ClusterId,
-    ) -> Result<Result<Self, SegmentFault>, SegmentError> {
+    /// Fails with [`SegmentError::Fault`] if the file is unusable.
+    pub(crate) fn open(disk: &dyn Disk, dir: &Path, name: &str, cluster_id: &ClusterId) -> Result<Self, SegmentError> {
         let path = dir.join(name);
         let (file, bytes) = Directory::new(disk, dir).open(name, OpenMode::Read)?;
         let header = match read(&*file, 0, HEADER).and_then(|bytes| Ok(Header::decode(&bytes)?)) {
             Ok(header) => header,
-            Err(error) => return Ok(Err(whole_file_fault(name, error.into_damage(&path)?))),
+            Err(error) => return Err(whole_file_fault(name, error.into_damage(&path)?).into()),
         };
         if header.cluster_id != *cluster_id {
             let why =
                 format!("it is of another cluster, {}: it does not belong into this directory", header.cluster_id);
-            return Ok(Err(SegmentFault { name: name.to_owned(), after: 0, upto: 0, why }));
+            return Err(SegmentFault { name: name.to_owned(), after: 0, upto: 0, why }.into());
         }
         let info = SegmentInfo { bytes, ..SegmentInfo::empty(name, header.before) };
         let segment = Self { path, header, info, sha256: None, directory: Vec::new(), faults: Mutex::default() };
@@ -56,9 +51,9 @@ impl Segment {
             }
         };
         if info.after != header.before.index || !name.starts_with(&name_stem(info.after, info.upto)) {
-            return Ok(Err(whole_file_fault(name, "its name, header and footer are not of the same entries".into())));
+            return Err(whole_file_fault(name, "its name, header and footer are not of the same entries".into()).into());
         }
-        Ok(Ok(Self { info, sha256: Some(sha256), directory, ..segment }))
+        Ok(Self { info, sha256: Some(sha256), directory, ..segment })
     }
 
     fn read_footer(&self, file: &dyn DiskFile) -> Result<(Footer, Vec<DirectoryEntry>), ReadError> {
@@ -76,10 +71,10 @@ impl Segment {
     }
 
     /// The end of the file is damaged: rebuilds the directory from the blocks, as far as they are good.
-    fn recover(mut self, file: &dyn DiskFile, why: String) -> Result<Result<Self, SegmentFault>, SegmentError> {
+    fn recover(mut self, file: &dyn DiskFile, why: String) -> Result<Self, SegmentError> {
         let fault = whole_file_fault(&self.info.name, why);
         let Some((_, upto)) = range_of(&fault.name).filter(|(after, _)| *after == self.info.after) else {
-            return Ok(Err(fault));
+            return Err(fault.into());
         };
         self.info.upto = upto;
         let mut offset = HEADER as u64;
@@ -92,7 +87,7 @@ impl Segment {
             offset += (BLOCK_HEADER + compressed) as u64;
         }
         self.faults().push(SegmentFault { after: self.info.end.index, ..fault });
-        Ok(Ok(self))
+        Ok(self)
     }
 
     /// The entries that can be read, as far as is known.

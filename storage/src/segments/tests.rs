@@ -30,7 +30,7 @@ fn write(sim: &SimDisk, cursor: ArchiveCursor, after: u64, upto: u64) -> Archive
         writer.add(index, &row(index)).unwrap();
     }
     let name = writer.finish(upto).unwrap();
-    Segment::open(sim, Path::new(DIR), &name, &LINEAGE).unwrap().unwrap().info.end
+    Segment::open(sim, Path::new(DIR), &name, &LINEAGE).unwrap().info.end
 }
 
 fn reader(sim: &SimDisk) -> SegmentReader {
