@@ -40,16 +40,12 @@ mod router;
 mod secrets;
 pub mod wire;
 
-pub use admin::archive::ArchiveView;
 pub use admin::policy::tokens::TOKEN_LIFE_MAX;
 pub use admission::instance::{CLUSTER_HEADER, INSTANCE_HEADER, STALE_HEADER};
 pub use admission::recent::RecentCallers;
 pub use admission::source_rules::{AddressGroup, policy_addresses};
 pub use app::{App, ClientPolicy, FollowerRequests, NodeReadiness};
-pub use archive::{
-    ArchiveAccess, ArchiveAccessError, ArchiveCall, BackfillReport, CursorView, ExportFailure, ExporterState,
-    ExporterStatus, RecoveredRange,
-};
+pub use archive::{ArchiveAccess, ArchiveAccessError, ArchiveCall};
 pub use data_key::{current_data_key, describe_custody};
 pub use health::{record_gauges, record_ready};
 pub use idle::IdleGauges;

@@ -3,46 +3,17 @@
 //! `POST /admin/v1/archive/backfill`, on the leader: refills a database that lost rows it had confirmed.
 
 use crate::admission::{Admin, Audited, BodyLimits, read_body};
-use crate::archive::{ArchiveAccessError, BackfillReport, CursorView, ExporterStatus};
+use crate::archive::ArchiveAccessError;
 use crate::audit::Operation;
 use crate::error::ApiError;
 use crate::json::Json;
+use crate::wire::{ArchiveView, BackfillReport, BackfillRequest, CursorView};
 use axum::extract::Request;
-use consigner_raft::{Leadership, OutboxStatus};
-use serde::{Deserialize, Serialize};
+use consigner_raft::Leadership;
 use std::time::Duration;
 
 /// The body is a single flag.
 const BODY: BodyLimits = BodyLimits { bytes_max: 1 << 10, time_max: Duration::from_secs(10) };
-
-/// The state of the archive, as one node sees it.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ArchiveView {
-    /// The node that answers.
-    pub node: u64,
-    /// Its cluster; `None` from a node of an older version.
-    #[serde(default)]
-    pub cluster_id: Option<String>,
-    /// Whether it leads.
-    pub leader: bool,
-    /// `postgres`, or `embedded`: the segments of each node are the archive.
-    pub mode: String,
-    /// The archive's cursor, as the cluster has committed it.
-    pub mark: Option<CursorView>,
-    /// The last log index that this node has applied.
-    pub applied_index: u64,
-    /// The rows that wait for export on this node or, with `embedded`, are stored here.
-    pub outbox: OutboxStatus,
-    /// This node's exporter; `None` without a database.
-    pub exporter: Option<ExporterStatus>,
-}
-
-#[derive(Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-struct BackfillRequest {
-    #[serde(default)]
-    accept_gap: bool,
-}
 
 pub(crate) async fn show(admin: Admin) -> Json<ArchiveView> {
     let cluster = &admin.app.cluster;

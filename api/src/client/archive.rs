@@ -1,9 +1,7 @@
 //! Calls about the archive: its state on every node, and backfill.
 
 use super::{CallError, ClusterClient, retry};
-use crate::wire::path;
-use crate::{ArchiveView, BackfillReport, CursorView};
-use serde_json::json;
+use crate::wire::{ArchiveView, BackfillReport, BackfillRequest, CursorView, path};
 use std::time::Duration;
 
 /// How long a backfill is retried during an election.
@@ -50,6 +48,6 @@ pub async fn mark(client: &ClusterClient) -> Result<Option<CursorView>, CallErro
 /// Has the leader refill the database; other nodes are skipped. 409 if a gap would have to be accepted, or if there is
 /// no database.
 pub async fn backfill(client: &ClusterClient, accept_gap: bool) -> Result<BackfillReport, CallError> {
-    let request = json!({ "accept_gap": accept_gap });
+    let request = BackfillRequest { accept_gap };
     retry(ELECTION, CallError::may_pass, || client.post(path::ARCHIVE_BACKFILL, &request)).await
 }

@@ -3,12 +3,14 @@
 //! Requests refuse unknown fields, so a field that an older node does not know is left out unless it is set. Answers
 //! ignore unknown fields, have a default for each field that an older node does not send, and keep statuses as text.
 
+mod archive;
 mod cluster;
 mod history;
 mod keys;
 pub mod path;
 mod policy;
 
+pub use archive::*;
 pub use cluster::*;
 pub use history::*;
 pub use keys::*;

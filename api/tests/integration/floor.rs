@@ -6,9 +6,10 @@ use crate::support::messages::{EPOCH, attestation, block, mainnet};
 use crate::support::openapi::Document;
 use crate::support::{Node, post, sign_path};
 use consigner_api::audit::Actor;
+use consigner_api::wire::{BackfillReport, ExporterStatus};
 use consigner_api::{
-    App, ArchiveAccess, ArchiveAccessError, ArchiveCall, BackfillReport, ExporterStatus, ImportOrigin, ImportPolicy,
-    ImportStatus, KeyFloor, import_secrets,
+    App, ArchiveAccess, ArchiveAccessError, ArchiveCall, ImportOrigin, ImportPolicy, ImportStatus, KeyFloor,
+    import_secrets,
 };
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;

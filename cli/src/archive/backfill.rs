@@ -5,8 +5,8 @@ use crate::exit::CommandResult;
 use crate::records::printed_json;
 use crate::{Exit, output};
 use clap::Args;
-use consigner_api::BackfillReport;
 use consigner_api::client::archive;
+use consigner_api::wire::BackfillReport;
 use serde_json::json;
 
 #[derive(Debug, Args)]
@@ -40,7 +40,7 @@ pub(super) async fn main(args: &BackfillArgs) -> CommandResult {
 }
 
 fn print(done: &BackfillReport) {
-    let index = |mark: Option<&consigner_api::CursorView>| {
+    let index = |mark: Option<&consigner_api::wire::CursorView>| {
         mark.map_or_else(|| "nothing".to_owned(), |mark| format!("log index {} ({} rows)", mark.index, mark.rows))
     };
     output::line(&format!(

@@ -7,7 +7,7 @@ use crate::records::{print_line, printed_json};
 use crate::{Exit, output};
 use clap::Args;
 use consigner_api::client::archive::{self, Look};
-use consigner_api::{ArchiveView, ExportFailure, ExporterState};
+use consigner_api::wire::{ArchiveView, ExportFailure, ExporterState};
 use consigner_base::error::one_line;
 use consigner_raft::OutboxLevel;
 use serde_json::json;
@@ -167,7 +167,7 @@ fn size(bytes: u64) -> String {
 mod tests {
     use super::*;
     use consigner_api::client::CallError;
-    use consigner_api::{CursorView, ExporterStatus};
+    use consigner_api::wire::{CursorView, ExporterStatus};
     use consigner_raft::OutboxStatus;
 
     fn view(state: ExporterState) -> ArchiveView {

@@ -8,7 +8,7 @@
 use super::batch::read_outbox;
 use super::recovery_plan::{RecoveryPlan, batches};
 use super::writer::Writer;
-use consigner_api::{BackfillReport, CursorView, RecoveredRange};
+use consigner_api::wire::{BackfillReport, CursorView, RecoveredRange};
 use consigner_raft::{Cluster, PeerAnswers};
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
 use consigner_storage::archive::{ArchiveError, BATCH_ROWS_MAX, ErrorKind, Gap};

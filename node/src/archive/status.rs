@@ -1,6 +1,6 @@
 //! Reports the state of the export in `archive status`, metrics and the log.
 
-use consigner_api::{CursorView, ExportFailure, ExporterState, ExporterStatus};
+use consigner_api::wire::{CursorView, ExportFailure, ExporterState, ExporterStatus};
 use consigner_base::time::now_ms;
 use consigner_rules::archive::ArchiveCursor;
 use consigner_storage::archive::{ArchiveError, ErrorKind};

@@ -3,7 +3,8 @@
 use crate::archive_db::archive_db;
 use crate::postgres::{OWNER, Postgres, READER, WRITER};
 use crate::support::{DEADLINE, Lab, attestation, sign, steady, until};
-use consigner_api::{ArchiveAccess, ArchiveAccessError, BackfillReport, ExportFailure, ExporterState, ExporterStatus};
+use consigner_api::wire::{BackfillReport, ExportFailure, ExporterState, ExporterStatus};
+use consigner_api::{ArchiveAccess, ArchiveAccessError};
 use consigner_node::archive::{DatabaseArchive, start};
 use consigner_node::config::archive::{PostgresConfig, PostgresPassword, PostgresServer};
 use consigner_raft::{Cluster, DiskOptions, Leadership, OutboxOptions};

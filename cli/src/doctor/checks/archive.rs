@@ -1,7 +1,7 @@
 //! Checks of the archive: the database connection, retention, and export lag.
 
 use crate::doctor::report::Verdict;
-use consigner_api::{ArchiveView, ExporterState};
+use consigner_api::wire::{ArchiveView, ExporterState};
 use consigner_node::config::{ArchiveConfig, PostgresConfig, PostgresPassword, PostgresServer};
 use consigner_raft::OutboxLevel;
 
@@ -108,7 +108,7 @@ fn outbox_of(node: &str, view: &ArchiveView) -> Verdict {
 mod tests {
     use super::*;
     use crate::doctor::report::Status;
-    use consigner_api::{ExportFailure, ExporterStatus};
+    use consigner_api::wire::{ExportFailure, ExporterStatus};
     use consigner_raft::OutboxStatus;
 
     fn view(lag_seconds: u64, trouble: bool, level: OutboxLevel) -> (String, Option<ArchiveView>) {
