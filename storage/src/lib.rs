@@ -15,6 +15,7 @@ pub mod archive {
 pub mod audit;
 pub mod backup;
 pub mod boot;
+pub mod database;
 pub mod disk;
 pub mod disk_space;
 pub mod identity;

@@ -3,13 +3,9 @@
 use crate::progress::Progress;
 use consigner_base::bail;
 use consigner_base::error::Result;
-use consigner_node::config::PostgresConfig;
 use consigner_rules::archive::ArchiveRow;
 use consigner_rules::primitives::ClusterId;
-use consigner_storage::archive::{Archive, ArchivedCluster, Gap};
-
-/// The name in `pg_stat_activity`.
-pub(super) const APPLICATION: &str = "consigner archive";
+use consigner_storage::archive::{Archive, ArchiveDb, ArchivedCluster, Gap};
 
 /// Rows per query: a few megabytes.
 const PAGE_ROWS: usize = 5_000;
@@ -22,8 +18,8 @@ pub(super) struct Database {
 
 impl Database {
     /// Connects, to read the rows of `only` or of all clusters.
-    pub(super) async fn open(config: &PostgresConfig, only: Option<ClusterId>) -> Result<Self> {
-        let mut archive = config.database(APPLICATION).connect().await?;
+    pub(super) async fn open(options: &ArchiveDb, only: Option<ClusterId>) -> Result<Self> {
+        let mut archive = options.connect().await?;
         archive.check_schema().await?;
         let mut lineages = archive.lineages().await?;
         lineages.retain(|lineage| only.is_none_or(|only| lineage.cluster_id == only));

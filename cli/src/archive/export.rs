@@ -183,7 +183,7 @@ fn history(public_key: PublicKey, [slot, source, target]: Marks) -> HistoryImpor
 #[cfg(feature = "postgres")]
 async fn export_database(
     args: &ExportArgs,
-    config: &consigner_node::config::PostgresConfig,
+    config: &consigner_storage::archive::ArchiveDb,
     only: Selection,
 ) -> Result<Export> {
     use super::database::{Database, read_rows};

@@ -51,8 +51,8 @@ pub(super) async fn main(args: &MigrateArgs) -> CommandResult {
     use crate::{Exit, output};
     use consigner_storage::archive::{ArchiveError, ErrorKind, Roles, migrate};
 
-    let config = args.db.database()?.ok_or_else(|| usage("name a database: --url, or --config of a node"))?;
-    let mut archive = config.database(super::database::APPLICATION).connect().await?;
+    let database = args.db.database()?.ok_or_else(|| usage("name a database: --url, or --config of a node"))?;
+    let mut archive = database.connect().await?;
     if let Some(cluster) = &args.adopt {
         // Two clusters that sign with the same keys get them slashed, so name the one that wrote last.
         match archive.other_writer(cluster, None).await {

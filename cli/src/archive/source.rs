@@ -5,9 +5,10 @@ use crate::output;
 use crate::run::load;
 use clap::{Args, ValueEnum};
 use consigner_base::error::one_line;
-use consigner_node::config::{Config, PostgresConfig, PostgresPassword, PostgresServer};
+use consigner_node::config::Config;
 use consigner_rules::Root;
 use consigner_rules::primitives::ClusterId;
+use consigner_storage::database::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -77,7 +78,7 @@ pub(super) struct SourceArgs {
 
 pub(super) enum Source {
     #[cfg(feature = "postgres")]
-    Database(Box<PostgresConfig>),
+    Database(Box<ArchiveDb>),
     Local(LocalArchive),
 }
 
@@ -96,21 +97,21 @@ pub(super) struct LocalArchive {
 
 impl DbArgs {
     /// The database that the flags or the configuration name, if they name one.
-    pub(super) fn database(&self) -> CommandResult<Option<PostgresConfig>> {
+    pub(super) fn database(&self) -> CommandResult<Option<ArchiveDb>> {
         // Reading a whole archive takes longer than the writes that a node's deadline is meant for.
         let deadline = Duration::from_secs(self.db_deadline);
         if let Some(config) = self.configured()? {
-            return Ok(config.archive.postgres.map(|postgres| PostgresConfig { deadline, ..postgres }));
+            return Ok(config.archive.postgres.map(|postgres| ArchiveDb { deadline, ..postgres.database }));
         }
         let Some(url) = self.url.clone() else { return Ok(None) };
         let server = match (&self.db_ca, self.db_insecure_no_tls) {
             (Some(ca), _) => {
                 let identity = self.db_cert.clone().zip(self.db_key.clone());
-                PostgresServer::Verified { ca: ca.clone(), identity }
+                ServerProof::Tls { ca: ca.clone(), identity }
             }
             (None, true) => {
                 output::complain("WARNING: connecting to the database without TLS, as requested");
-                PostgresServer::InTheClear
+                ServerProof::None
             }
             (None, false) => {
                 return Err(usage(
@@ -119,14 +120,16 @@ impl DbArgs {
             }
         };
         let password = match (&self.db_password_file, &self.db_password_env) {
-            (Some(file), _) => PostgresPassword::File(file.clone()),
-            (None, Some(name)) => PostgresPassword::Variable(name.clone()),
-            (None, None) => PostgresPassword::None,
+            (Some(file), _) => PasswordSource::File(file.clone()),
+            (None, Some(name)) => PasswordSource::Env(name.clone()),
+            (None, None) => PasswordSource::None,
         };
-        let can_bind = server != PostgresServer::InTheClear && password != PostgresPassword::None;
-        let binds_channel = self.db_channel_binding.map_or(can_bind, |binding| binding == Binding::Require);
-        let flush_interval = Duration::ZERO;
-        Ok(Some(PostgresConfig { url, server, password, binds_channel, batch_rows: 1, flush_interval, deadline }))
+        let channel_binding = match self.db_channel_binding {
+            Some(Binding::Require) => ChannelBinding::Require,
+            Some(Binding::Prefer) => ChannelBinding::Prefer,
+            None => ChannelBinding::strictest(&server, &password),
+        };
+        Ok(Some(ArchiveDb { url, password, server, channel_binding, deadline, application: ArchiveDb::APPLICATION }))
     }
 
     fn configured(&self) -> CommandResult<Option<Config>> {
@@ -145,7 +148,7 @@ impl SourceArgs {
             #[cfg(feature = "postgres")]
             return Ok(Source::Database(Box::new(config)));
             #[cfg(not(feature = "postgres"))]
-            return Err(usage(format!("{}: {NOT_COMPILED}", config.place())));
+            return Err(usage(format!("{}: {NOT_COMPILED}", config.address())));
         }
         let Some(config) = self.db.configured()? else {
             return Err(usage("name an archive: --url or --config for a database, --data-dir for a node's own"));
@@ -197,12 +200,15 @@ mod tests {
         let named = |more: &str| parsed(&format!("x --url postgres://a@b/c{more}")).db.database();
         assert_eq!(named("").unwrap_err().report(), Exit::Usage);
         let strict = named(" --db-ca ca.pem --db-password-file p").unwrap().unwrap();
-        assert!(strict.binds_channel);
-        assert_eq!(strict.server, PostgresServer::Verified { ca: "ca.pem".into(), identity: None });
+        assert_eq!(strict.channel_binding, ChannelBinding::Require);
+        assert_eq!(strict.server, ServerProof::Tls { ca: "ca.pem".into(), identity: None });
         let pooled = named(" --db-ca ca.pem --db-password-env P --db-channel-binding prefer").unwrap().unwrap();
-        assert!(!pooled.binds_channel && pooled.password == PostgresPassword::Variable("P".to_owned()));
+        assert_eq!(
+            (pooled.channel_binding, pooled.password),
+            (ChannelBinding::Prefer, PasswordSource::Env("P".to_owned()))
+        );
         let open = named(" --db-insecure-no-tls").unwrap().unwrap();
-        assert_eq!((open.server, open.binds_channel), (PostgresServer::InTheClear, false));
+        assert_eq!((open.server, open.channel_binding), (ServerProof::None, ChannelBinding::Prefer));
         assert_eq!(open.deadline, Duration::from_secs(300));
     }
 

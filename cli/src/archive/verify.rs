@@ -126,7 +126,7 @@ fn print(one: &Verified) {
 
 #[cfg(feature = "postgres")]
 async fn verify_database(
-    config: &consigner_node::config::PostgresConfig,
+    config: &consigner_storage::archive::ArchiveDb,
     args: &VerifyArgs,
     live: Option<&Live>,
 ) -> Result<Vec<Verified>> {

@@ -13,24 +13,20 @@ use consigner_api::client::ClusterClient;
 use consigner_api::client::admin;
 use consigner_api::client::records::{self, KeySelection};
 use consigner_api::wire::{Data, HighMark, ImportedHistory};
-use consigner_base::error::{Context as _, Result};
-use consigner_base::{bail, text, time};
+use consigner_base::error::Result;
+use consigner_base::{bail, time};
 use consigner_node::archive::first_few;
 use consigner_node::files;
 use consigner_rules::command::HighWatermark;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{Network, PublicKey};
-use consigner_storage::web3signer::{self, ServerProof, SignerRecords, Web3SignerDb};
+use consigner_storage::web3signer::{self, PasswordSource, ServerProof, SignerRecords, Web3SignerDb};
 use serde_json::json;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
-use zeroize::Zeroizing;
 
 /// A database whose newest record is more epochs old than this may be a copy. Five hours on mainnet.
 const AGE_MAX: u64 = 50;
-
-/// The longest password file, in bytes. Guards against a path that points at a device.
-const PASSWORD_BYTES_MAX: u64 = 4096;
 
 /// Where the database is.
 #[derive(Debug, Args)]
@@ -85,19 +81,12 @@ impl DbArgs {
                 bail!("the database must prove who it is: give --db-ca (or, knowingly, --db-insecure)")
             }
         };
-        let password = self.db_password_file.as_deref().map(password).transpose()?;
-        if let Some(key) = &self.db_key {
-            files::open_private(key)?;
+        for secret in self.db_password_file.iter().chain(&self.db_key) {
+            files::open_private(secret)?;
         }
+        let password = self.db_password_file.clone().map_or(PasswordSource::None, PasswordSource::File);
         Ok(Web3SignerDb { url, password, server, deadline: Duration::from_secs(self.db_timeout) })
     }
-}
-
-fn password(file: &Path) -> Result<Zeroizing<String>> {
-    let opened = files::open_private(file)?;
-    let text = text::read_open(&opened, PASSWORD_BYTES_MAX);
-    let text = text.with_context(|| format!("{} cannot be read", file.display()))?;
-    Ok(Zeroizing::new(text.lines().next().unwrap_or_default().to_owned()))
 }
 
 pub(super) async fn main(
@@ -318,9 +307,10 @@ mod tests {
         let file = dir.path().join("password");
         std::fs::write(&file, "hunter2\n").unwrap();
         let mode = |mode| std::fs::set_permissions(&file, std::fs::Permissions::from_mode(mode)).unwrap();
+        let parse = || DbArgs { db_password_file: Some(file.clone()), ..args(None, true) }.parse();
         mode(0o644);
-        assert!(password(&file).unwrap_err().to_string().contains("chmod 600"));
+        assert!(parse().err().unwrap().to_string().contains("chmod 600"));
         mode(0o600);
-        assert_eq!(*password(&file).unwrap(), "hunter2");
+        assert_eq!(parse().ok().unwrap().password, PasswordSource::File(file.clone()));
     }
 }

@@ -3,14 +3,16 @@
 use super::batch::{BatchSize, read_outbox};
 use super::exporter::{BackfillRequest, Exporter, check_leads};
 use super::status::SharedStatus;
-use crate::config::{PostgresConfig, PostgresServer};
+use crate::config::PostgresConfig;
 use consigner_api::wire::{BackfillReport, ExporterStatus};
 use consigner_api::{ArchiveAccess, ArchiveAccessError, ArchiveCall};
 use consigner_base::time::now_ms;
 use consigner_raft::{Cluster, Recorded};
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
 use consigner_rules::{HistoryImport, PublicKey};
-use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ArchivedCluster, ErrorKind, check_network};
+use consigner_storage::archive::{
+    Archive, ArchiveDb, ArchiveError, ArchivedCluster, ErrorKind, ServerProof, check_network,
+};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, mpsc, oneshot};
@@ -28,8 +30,7 @@ const PANIC_PAUSE: Duration = Duration::from_secs(60);
 /// Rows per query of an export: a few megabytes.
 const READ_ROWS: usize = 10_000;
 
-/// The names of the connections in `pg_stat_activity`.
-const EXPORTER: &str = "consigner archive";
+/// The name of an export's connection in `pg_stat_activity`.
 const READER: &str = "consigner history export";
 
 /// The archive of a node that exports to Postgres.
@@ -42,25 +43,26 @@ pub struct DatabaseArchive {
 
 /// Returns the archive, and the future that exports to it until it is dropped.
 pub fn start(config: &PostgresConfig, cluster: Cluster) -> (Arc<DatabaseArchive>, impl Future<Output = ()> + use<>) {
-    let insecure = config.server == PostgresServer::InTheClear;
+    let insecure = config.database.server == ServerProof::None;
     if insecure {
         tracing::warn!(
-            database = config.place(),
+            database = config.database.address(),
             "archive.postgres.insecure-no-tls: records and password cross the network in the clear, and nobody proves \
              who the database is"
         );
     }
-    let status = Arc::new(SharedStatus::new(config.place(), insecure));
+    let status = Arc::new(SharedStatus::new(config.database.address(), insecure));
     let (sender, requests) = mpsc::channel(REQUESTS_MAX);
     let exporter = Exporter {
         cluster: cluster.clone(),
-        database: config.database(EXPORTER),
+        database: config.database.clone(),
         batch_size: BatchSize::new(config.batch_rows),
         flush_interval: config.flush_interval,
         status: status.clone(),
         requests,
     };
-    let archive = DatabaseArchive { cluster, reader: config.database(READER), status, requests: sender };
+    let reader = ArchiveDb { application: READER, ..config.database.clone() };
+    let archive = DatabaseArchive { cluster, reader, status, requests: sender };
     (Arc::new(archive), supervise(exporter))
 }
 

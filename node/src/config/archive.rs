@@ -2,7 +2,7 @@
 
 use super::resolve::Resolver;
 use super::values;
-use std::path::PathBuf;
+use consigner_storage::database::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
 use std::time::Duration;
 
 /// See `archive.*` in [`super::keys::KEYS`].
@@ -23,45 +23,12 @@ pub struct ArchiveConfig {
 /// See `archive.postgres.*`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct PostgresConfig {
-    /// `postgres://USER@HOST:PORT/DATABASE`.
-    pub url: String,
-    /// How the server is authenticated.
-    pub server: PostgresServer,
-    /// Where the password comes from.
-    pub password: PostgresPassword,
-    /// Whether the password exchange must be bound to the TLS channel.
-    pub binds_channel: bool,
+    /// The connection.
+    pub database: ArchiveDb,
     /// Rows after which a batch is written.
     pub batch_rows: usize,
     /// Time after which a smaller batch is written.
     pub flush_interval: Duration,
-    /// The deadline of each database call.
-    pub deadline: Duration,
-}
-
-/// How the server is authenticated.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PostgresServer {
-    /// A certificate of these CAs for the host of the URL.
-    Verified {
-        /// The CA certificates, PEM.
-        ca: PathBuf,
-        /// This node's certificate chain and key, PEM.
-        identity: Option<(PathBuf, PathBuf)>,
-    },
-    /// No TLS, and no authentication of the server.
-    InTheClear,
-}
-
-/// The source of the password, which is read again at each connect.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum PostgresPassword {
-    /// There is none.
-    None,
-    /// The first line of a file.
-    File(PathBuf),
-    /// A variable of the environment.
-    Variable(String),
 }
 
 /// A larger share would leave no room for the log and the snapshots.
@@ -107,28 +74,28 @@ impl Resolver<'_> {
         self.needs_feature(URL, "postgres", cfg!(feature = "postgres"));
         let server = self.postgres_server();
         let password = self.postgres_password();
-        let can_bind = server != PostgresServer::InTheClear && password != PostgresPassword::None;
-        let config = PostgresConfig {
-            server,
-            password,
-            binds_channel: self.word("archive.postgres.channel-binding").map_or(can_bind, |word| word == "require"),
-            batch_rows: self.number_up_to("archive.postgres.batch-rows", BATCH_ROWS_MAX),
-            flush_interval: self.duration("archive.postgres.flush-interval"),
-            deadline: self.duration("archive.postgres.deadline"),
-            url: self.text(URL)?,
-        };
+        let strictest = ChannelBinding::strictest(&server, &password);
+        let binding = |word| if word == "require" { ChannelBinding::Require } else { ChannelBinding::Prefer };
+        let channel_binding = self.word("archive.postgres.channel-binding").map_or(strictest, binding);
+        let batch_rows = self.number_up_to("archive.postgres.batch-rows", BATCH_ROWS_MAX);
+        let flush_interval = self.duration("archive.postgres.flush-interval");
+        let deadline = self.duration("archive.postgres.deadline");
+        let url = self.text(URL)?;
+        let is_possible = channel_binding == ChannelBinding::Prefer || strictest == ChannelBinding::Require;
         let what = "require needs TLS and a password: there is nothing to bind, and no connection would come about";
-        self.require(can_bind || !config.binds_channel, "archive.postgres.channel-binding", what);
+        self.require(is_possible, "archive.postgres.channel-binding", what);
         let what = format!("must lie between {DEADLINE_MIN:?} and {DEADLINE_MAX:?}");
-        self.require((DEADLINE_MIN..=DEADLINE_MAX).contains(&config.deadline), "archive.postgres.deadline", what);
+        self.require((DEADLINE_MIN..=DEADLINE_MAX).contains(&deadline), "archive.postgres.deadline", what);
+        let database =
+            ArchiveDb { url, password, server, channel_binding, deadline, application: ArchiveDb::APPLICATION };
         #[cfg(feature = "postgres")]
-        if let Err(error) = config.database("").check_url() {
+        if let Err(error) = database.check_url() {
             self.complain(URL, error.to_string());
         }
-        Some(config)
+        Some(PostgresConfig { database, batch_rows, flush_interval })
     }
 
-    fn postgres_server(&mut self) -> PostgresServer {
+    fn postgres_server(&mut self) -> ServerProof {
         const CA: &str = "archive.postgres.ca";
         const CERT: &str = "archive.postgres.cert";
         const KEY: &str = "archive.postgres.key";
@@ -137,7 +104,7 @@ impl Resolver<'_> {
                 let what = "set beside archive.postgres.insecure-no-tls: without TLS no certificate is looked at";
                 self.require(!self.is_set(key), key, what);
             }
-            return PostgresServer::InTheClear;
+            return ServerProof::None;
         }
         for (one, other) in [(CERT, KEY), (KEY, CERT)] {
             if self.is_set(one) {
@@ -147,47 +114,14 @@ impl Resolver<'_> {
         let why = "the CAs that may issue the server's certificate (only archive.postgres.insecure-no-tls: true does \
                    without, for a database on this machine)";
         self.needs(CA, why);
-        PostgresServer::Verified {
-            ca: self.path(CA).unwrap_or_default(),
-            identity: self.path(CERT).zip(self.path(KEY)),
-        }
+        ServerProof::Tls { ca: self.path(CA).unwrap_or_default(), identity: self.path(CERT).zip(self.path(KEY)) }
     }
 
-    fn postgres_password(&mut self) -> PostgresPassword {
+    fn postgres_password(&mut self) -> PasswordSource {
         const FILE: &str = "archive.postgres.password-file";
         const VARIABLE: &str = "archive.postgres.password-env";
         self.excludes(VARIABLE, FILE, "the password is in one place");
-        let variable = self.optional(VARIABLE, values::variable).map(PostgresPassword::Variable);
-        self.path(FILE).map(PostgresPassword::File).or(variable).unwrap_or(PostgresPassword::None)
-    }
-}
-
-impl PostgresConfig {
-    /// Where the database is, without the user: `HOST:PORT/NAME`.
-    #[must_use]
-    pub fn place(&self) -> String {
-        let rest = self.url.split_once("://").map_or(self.url.as_str(), |(_, rest)| rest);
-        let rest = rest.split('?').next().unwrap_or_default();
-        rest.rsplit_once('@').map_or(rest, |(_, place)| place).to_owned()
-    }
-
-    /// Converts to the type of `storage`; `application` is the connection's name on the server.
-    #[cfg(feature = "postgres")]
-    #[must_use]
-    pub fn database(&self, application: &'static str) -> consigner_storage::archive::ArchiveDb {
-        use consigner_storage::archive::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
-        let server = match self.server.clone() {
-            PostgresServer::Verified { ca, identity } => ServerProof::Tls { ca, identity },
-            PostgresServer::InTheClear => ServerProof::None,
-        };
-        let password = match self.password.clone() {
-            PostgresPassword::None => PasswordSource::None,
-            PostgresPassword::File(path) => PasswordSource::File(path),
-            PostgresPassword::Variable(name) => PasswordSource::Env(name),
-        };
-        let channel_binding = if self.binds_channel { ChannelBinding::Require } else { ChannelBinding::Prefer };
-        let url = self.url.clone();
-        let deadline = self.deadline;
-        ArchiveDb { url, password, server, channel_binding, deadline, application }
+        let variable = self.optional(VARIABLE, values::variable).map(PasswordSource::Env);
+        self.path(FILE).map(PasswordSource::File).or(variable).unwrap_or(PasswordSource::None)
     }
 }

@@ -1,7 +1,9 @@
 //! Tests of the section `archive`: valid settings, and the message for each mistake.
 
 use super::tests::{MINIMAL, loaded};
-use super::{Config, ConfigError, PostgresPassword, PostgresServer};
+use super::{Config, ConfigError};
+#[cfg(feature = "postgres")]
+use consigner_storage::database::{ChannelBinding, PasswordSource, ServerProof};
 use std::path::Path;
 use std::time::Duration;
 
@@ -25,20 +27,25 @@ fn a_database_is_verified_and_its_password_bound_unless_said_otherwise() {
     let postgres = |more: &str| with(&format!("postgres: {{{more}}}")).unwrap().archive.postgres.unwrap();
     let url = "url: \"postgres://writer@db.example:5433/archive\"";
     let direct = postgres(&format!("{url}, ca: ca.pem, cert: c.pem, key: k.pem, password-file: pw"));
-    let PostgresServer::Verified { ca, identity: Some((_, key)) } = &direct.server else { panic!("{direct:?}") };
+    let ServerProof::Tls { ca, identity: Some((_, key)) } = &direct.database.server else { panic!("{direct:?}") };
     assert!(ca.ends_with("ca.pem") && ca.is_absolute() && key.ends_with("k.pem"), "beside the configuration");
     assert!(
-        matches!(&direct.password, PostgresPassword::File(file) if file.file_name() == Path::new("pw").file_name())
+        matches!(&direct.database.password, PasswordSource::File(file) if file.file_name() == Path::new("pw").file_name())
     );
-    assert!(direct.binds_channel);
+    assert_eq!(direct.database.channel_binding, ChannelBinding::Require);
     assert_eq!((direct.batch_rows, direct.flush_interval), (5000, Duration::from_secs(2)));
-    assert_eq!(direct.place(), "db.example:5433/archive");
-    let pooled = postgres(&format!("{url}, ca: ca.pem, password-env: ARCHIVE_PASSWORD, channel-binding: prefer"));
-    assert!(!pooled.binds_channel);
-    assert_eq!(pooled.password, PostgresPassword::Variable("ARCHIVE_PASSWORD".to_owned()));
-    assert!(!postgres(&format!("{url}, ca: ca.pem")).binds_channel, "nothing to bind");
-    let clear = postgres(&format!("{url}, insecure-no-tls: true, password-file: pw"));
-    assert_eq!((clear.server, clear.binds_channel), (PostgresServer::InTheClear, false));
+    assert_eq!(direct.database.address(), "db.example:5433/archive");
+    let pooled =
+        postgres(&format!("{url}, ca: ca.pem, password-env: ARCHIVE_PASSWORD, channel-binding: prefer")).database;
+    assert_eq!(pooled.channel_binding, ChannelBinding::Prefer);
+    assert_eq!(pooled.password, PasswordSource::Env("ARCHIVE_PASSWORD".to_owned()));
+    assert_eq!(
+        postgres(&format!("{url}, ca: ca.pem")).database.channel_binding,
+        ChannelBinding::Prefer,
+        "nothing to bind"
+    );
+    let clear = postgres(&format!("{url}, insecure-no-tls: true, password-file: pw")).database;
+    assert_eq!((clear.server, clear.channel_binding), (ServerProof::None, ChannelBinding::Prefer));
 }
 
 #[cfg(feature = "postgres")]

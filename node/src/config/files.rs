@@ -1,6 +1,5 @@
 //! The files that a configuration names, and the check that each is there and, if it is a secret, private.
 
-use super::archive::{PostgresPassword, PostgresServer};
 use super::diagnostics::Diagnostics;
 use super::error::ConfigError;
 use super::keys::NETWORKS;
@@ -14,6 +13,7 @@ use consigner_base::error::one_line;
 use consigner_keys::remote::ClientSecret;
 use consigner_keys::source::{LoosePermissions, Passwords};
 use consigner_net::oauth::KeySet;
+use consigner_storage::database::{PasswordSource, ServerProof};
 use std::fs::File;
 use std::path::Path;
 
@@ -186,14 +186,14 @@ impl Config {
             files.add_vault("keys.source.vault-kv", &kv.access);
         }
         let Some(postgres) = &self.archive.postgres else { return files };
-        if let PostgresServer::Verified { ca, identity } = &postgres.server {
+        if let ServerProof::Tls { ca, identity } = &postgres.database.server {
             files.add("archive.postgres.ca", [ca], Kind::Public);
             if let Some((cert, key)) = identity {
                 files.add("archive.postgres.cert", [cert], Kind::Public);
                 files.add("archive.postgres.key", [key], PRIVATE_KEY);
             }
         }
-        if let PostgresPassword::File(file) = &postgres.password {
+        if let PasswordSource::File(file) = &postgres.database.password {
             files.add("archive.postgres.password-file", [file], SECRET);
         }
         files

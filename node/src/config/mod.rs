@@ -33,7 +33,7 @@ pub mod vault;
 pub mod web3signer;
 
 pub use access::{ApiConfig, AuditConfig, KeyManagerConfig};
-pub use archive::{ArchiveConfig, PostgresConfig, PostgresPassword, PostgresServer};
+pub use archive::{ArchiveConfig, PostgresConfig};
 pub use diagnostics::Diagnostics;
 pub use error::{ConfigError, Origin, Problem};
 pub use listener::{Listener, MetricsConfig, PeerConfig};

@@ -6,11 +6,10 @@ use crate::support::{DEADLINE, Lab, attestation, sign, steady, until};
 use consigner_api::wire::{BackfillReport, ExportFailure, ExporterState, ExporterStatus};
 use consigner_api::{ArchiveAccess, ArchiveAccessError};
 use consigner_node::archive::{DatabaseArchive, start};
-use consigner_node::config::archive::{PostgresConfig, PostgresPassword, PostgresServer};
+use consigner_node::config::archive::PostgresConfig;
 use consigner_raft::{Cluster, DiskOptions, Leadership, OutboxOptions};
-use consigner_storage::archive::{Archive, Roles, VerifyReport, migrate, verify};
+use consigner_storage::archive::{Archive, ArchiveDb, Roles, VerifyReport, migrate, verify};
 use std::collections::BTreeMap;
-use std::os::unix::fs::PermissionsExt as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio_util::task::AbortOnDropHandle;
@@ -54,7 +53,7 @@ impl<'p> Site<'p> {
         until("the rules", || lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3))
             .await;
         postgres.archive(database);
-        let config = config(postgres, database);
+        let config = config(postgres, WRITER, database);
         let mut site = Self { postgres, lab, exporters: BTreeMap::new(), database, config, target: 0 };
         let roles = Roles { writer: Some(WRITER.to_owned()), reader: Some(READER.to_owned()) };
         migrate::apply(&mut site.connect(OWNER).await, &roles).await.unwrap();
@@ -189,19 +188,13 @@ impl<'p> Site<'p> {
     }
 }
 
-fn config(postgres: &Postgres, database: &str) -> PostgresConfig {
-    let password = postgres.path("password");
-    std::fs::set_permissions(&password, std::fs::Permissions::from_mode(0o600)).unwrap();
-    let identity = Some((postgres.path(&format!("{WRITER}.pem")), postgres.path(&format!("{WRITER}-key.pem"))));
+fn config(postgres: &Postgres, role: &str, database: &str) -> PostgresConfig {
+    // Long enough for a loaded machine to connect; a hanging database delays the test by as much.
+    let deadline = Duration::from_secs(3);
     PostgresConfig {
-        url: postgres.url(WRITER, database),
-        server: PostgresServer::Verified { ca: postgres.path("ca.pem"), identity },
-        password: PostgresPassword::File(password),
-        binds_channel: true,
+        database: ArchiveDb { application: ArchiveDb::APPLICATION, ..archive_db(postgres, role, database, deadline) },
         // Few, so that there is more than one batch of everything.
         batch_rows: 5,
         flush_interval: Duration::from_millis(50),
-        // Long enough for a loaded machine to connect; a hanging database delays the test by as much.
-        deadline: Duration::from_secs(3),
     }
 }

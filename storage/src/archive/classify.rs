@@ -70,13 +70,14 @@ pub(super) fn connect_error(fault: ConnectFault, limit: Duration) -> ArchiveErro
             ErrorKind::Address.error(format!("the URL of the archive's database is not usable: {why}"))
         }
         ConnectFault::File { path, problem } => ErrorKind::Tls.error(format!("{}: {problem}", path.display())),
+        ConnectFault::Password(why) => password_error(&why),
         ConnectFault::Connect(error) => login_error(&error, limit),
         ConnectFault::ReadOnly(error) => caused(ErrorKind::ReadOnly, READ_ONLY, &error),
         ConnectFault::Silent(limit) => ArchiveError::deadline("accept a connection", limit),
     }
 }
 
-pub(super) fn password_error(why: &str) -> ArchiveError {
+fn password_error(why: &str) -> ArchiveError {
     ErrorKind::Auth.error(format!("the password of the archive's database cannot be used: {why}"))
 }
 

@@ -97,6 +97,6 @@ fn weight(fault: &ConnectFault) -> u8 {
         }
         ConnectFault::Silent(_) => 1,
         ConnectFault::ReadOnly(_) => 2,
-        ConnectFault::Url(_) | ConnectFault::File { .. } => 3,
+        ConnectFault::Url(_) | ConnectFault::File { .. } | ConnectFault::Password(_) => 3,
     }
 }

@@ -4,46 +4,33 @@
 //! on every connect, so a renewed certificate needs no restart.
 
 mod hosts;
+mod secrets;
 mod tls;
 mod url;
 
 use std::error::Error as _;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::time::Duration;
 
-use rustls::ClientConfig;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::task::{AbortHandle, JoinHandle};
-pub use tokio_postgres::config::ChannelBinding;
-use tokio_postgres::config::{SslMode, TargetSessionAttrs};
+use tokio_postgres::config::{ChannelBinding as DriverBinding, SslMode, TargetSessionAttrs};
 use tokio_postgres::{Client, Config, Connection, NoTls};
 use tokio_postgres_rustls::MakeRustlsConnect;
 use zeroize::Zeroizing;
+
+use crate::database::{ChannelBinding, PasswordSource, ServerProof};
 
 /// A server that vanished silently is noticed after about a minute, not after the system's default of two hours.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 const KEEPALIVE_RETRIES: u32 = 3;
 
-/// How the server proves who it is.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ServerProof {
-    /// TLS: a certificate of one of these CAs for the host of the URL (what libpq calls `verify-full`).
-    Tls {
-        /// CA certificates, PEM.
-        ca: PathBuf,
-        /// This side's certificate chain and key, PEM, if the server asks for one.
-        identity: Option<(PathBuf, PathBuf)>,
-    },
-    /// No TLS: anyone on the network path can read and change the traffic.
-    None,
-}
-
 /// Where to connect to, and as whom.
 pub(crate) struct Target<'a> {
     /// `postgres://USER@HOST:PORT/DATABASE`, without a password.
     pub(crate) url: &'a str,
-    pub(crate) password: Option<&'a Zeroizing<String>>,
+    pub(crate) password: &'a PasswordSource,
     pub(crate) server: &'a ServerProof,
     pub(crate) channel_binding: ChannelBinding,
     /// The connection's name in `pg_stat_activity`.
@@ -60,6 +47,8 @@ pub(crate) enum ConnectFault {
     Url(String),
     /// A CA, certificate or key cannot be used.
     File { path: PathBuf, problem: String },
+    /// The password cannot be read, with the reason.
+    Password(String),
     /// The server is unreachable, is not the right one, or refuses the login.
     Connect(tokio_postgres::Error),
     /// The server is read-only.
@@ -102,34 +91,40 @@ pub(crate) async fn connect(target: &Target<'_>) -> Result<Session, ConnectFault
     if target.writable {
         config.target_session_attrs(TargetSessionAttrs::ReadWrite);
     }
-    let tls = match target.server {
-        ServerProof::Tls { ca, identity } => Some(MakeRustlsConnect::new(tls_config(ca, identity.as_ref()).await?)),
-        ServerProof::None => None,
-    };
-    hosts::first_that_answers(&config, target.deadline, |address| open(address, target, tls.clone())).await
+    let source = target.password.clone();
+    let server = target.server.clone();
+    // The file system may hang, and the async threads must stay free for signing.
+    let read = tokio::task::spawn_blocking(move || credentials(&source, &server));
+    let (password, tls) = read.await.map_err(|_| ConnectFault::Password("reading it failed".to_owned()))??;
+    let open = |address| open(address, target, password.as_ref(), tls.clone());
+    hosts::first_that_answers(&config, target.deadline, open).await
 }
 
 /// Connects to one address.
 async fn open(
     mut config: Config,
     target: &Target<'_>,
+    password: Option<&Zeroizing<String>>,
     tls: Option<MakeRustlsConnect>,
 ) -> Result<Session, ConnectFault> {
     config.application_name(target.application);
     config.keepalives_idle(KEEPALIVE_IDLE).keepalives_interval(KEEPALIVE_INTERVAL);
     config.keepalives_retries(KEEPALIVE_RETRIES);
-    if let Some(password) = target.password {
+    if let Some(password) = password {
         config.password(password.as_bytes());
     }
     match tls {
         Some(tls) => {
-            config.ssl_mode(SslMode::Require).channel_binding(target.channel_binding);
+            config.ssl_mode(SslMode::Require).channel_binding(match target.channel_binding {
+                ChannelBinding::Require => DriverBinding::Require,
+                ChannelBinding::Prefer => DriverBinding::Prefer,
+            });
             let (client, connection) = config.connect(tls).await.map_err(refused)?;
             Ok(driven(client, connection))
         }
         None => {
             // Without TLS there is no channel to bind to.
-            config.ssl_mode(SslMode::Disable).channel_binding(ChannelBinding::Disable);
+            config.ssl_mode(SslMode::Disable).channel_binding(DriverBinding::Disable);
             let (client, connection) = config.connect(NoTls).await.map_err(refused)?;
             Ok(driven(client, connection))
         }
@@ -142,16 +137,18 @@ fn refused(error: tokio_postgres::Error) -> ConnectFault {
     if is_read_only { ConnectFault::ReadOnly(error) } else { ConnectFault::Connect(error) }
 }
 
-/// Reads off the async threads, which must stay free for signing.
-async fn tls_config(ca: &Path, identity: Option<&(PathBuf, PathBuf)>) -> Result<ClientConfig, ConnectFault> {
-    let ca_file = ca.to_owned();
-    let identity = identity.cloned();
-    let read = tokio::task::spawn_blocking(move || {
-        let identity = identity.as_ref().map(|(cert, key)| (cert.as_path(), key.as_path()));
-        tls::config(&ca_file, identity)
-    });
-    let failed = |_| ConnectFault::File { path: ca.to_owned(), problem: "reading it failed".to_owned() };
-    read.await.map_err(failed)?
+/// Reads password and certificates. Blocking.
+fn credentials(
+    password: &PasswordSource,
+    server: &ServerProof,
+) -> Result<(Option<Zeroizing<String>>, Option<MakeRustlsConnect>), ConnectFault> {
+    let password = secrets::password(password).map_err(ConnectFault::Password)?;
+    let ServerProof::Tls { ca, identity } = server else { return Ok((password, None)) };
+    if let Some((_, key)) = identity {
+        secrets::open_private(key).map_err(|problem| ConnectFault::File { path: key.clone(), problem })?;
+    }
+    let identity = identity.as_ref().map(|(cert, key)| (cert.as_path(), key.as_path()));
+    Ok((password, Some(MakeRustlsConnect::new(tls::config(ca, identity)?))))
 }
 
 fn driven<S, T>(client: Client, connection: Connection<S, T>) -> Session

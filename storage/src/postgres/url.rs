@@ -5,7 +5,8 @@ use std::str::FromStr as _;
 use tokio_postgres::Config;
 use tokio_postgres::config::Host;
 
-use super::{ConnectFault, ServerProof};
+use super::ConnectFault;
+use crate::database::ServerProof;
 
 pub(super) fn config(url: &str, server: &ServerProof) -> Result<Config, ConnectFault> {
     let refuse = |why: &str| Err(ConnectFault::Url(why.to_owned()));

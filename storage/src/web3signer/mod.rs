@@ -11,10 +11,10 @@ use std::time::Duration;
 
 use consigner_rules::command::HighWatermark;
 use consigner_rules::{HistoryImport, PublicKey, Root};
-use zeroize::Zeroizing;
 
-pub use crate::postgres::ServerProof;
-use crate::postgres::{self, ChannelBinding, ConnectFault, Session, Target};
+use crate::database::ChannelBinding;
+pub use crate::database::{PasswordSource, ServerProof};
+use crate::postgres::{self, ConnectFault, Session, Target};
 pub use error::Web3SignerError;
 
 /// The only supported schema version, which every current release of Web3Signer requires.
@@ -28,7 +28,7 @@ pub struct Web3SignerDb {
     /// `postgres://USER@HOST:PORT/DATABASE`, without a password, which would show in the process list.
     pub url: String,
     /// The password, if the server asks for one.
-    pub password: Option<Zeroizing<String>>,
+    pub password: PasswordSource,
     /// How the server is authenticated.
     pub server: ServerProof,
     /// The time limit of a whole call.
@@ -76,7 +76,7 @@ pub async fn read(db: &Web3SignerDb) -> Result<SignerRecords, Web3SignerError> {
 async fn connect(db: &Web3SignerDb) -> Result<Session, Web3SignerError> {
     let target = Target {
         url: &db.url,
-        password: db.password.as_ref(),
+        password: &db.password,
         server: &db.server,
         channel_binding: ChannelBinding::Prefer,
         application: "consigner",
@@ -86,6 +86,7 @@ async fn connect(db: &Web3SignerDb) -> Result<Session, Web3SignerError> {
     postgres::connect(&target).await.map_err(|fault| match fault {
         ConnectFault::Url(why) => Web3SignerError::permanent(format!("the database URL is not usable: {why}")),
         ConnectFault::File { path, problem } => Web3SignerError::permanent(format!("{}: {problem}", path.display())),
+        ConnectFault::Password(why) => Web3SignerError::permanent(format!("the password cannot be used: {why}")),
         ConnectFault::Connect(cause) | ConnectFault::ReadOnly(cause) => {
             Web3SignerError::driver("cannot connect to the database", &cause)
         }

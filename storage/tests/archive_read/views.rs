@@ -4,13 +4,13 @@ use consigner_rules::Change;
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::command::{HighWatermark, HistoryImport};
 use consigner_storage::archive::{Archive, ArchivedCluster, migrate, verify};
-use consigner_storage::web3signer::{self, ServerProof, Web3SignerDb};
+use consigner_storage::web3signer::{self, PasswordSource, ServerProof, Web3SignerDb};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use crate::common::{DEADLINE, Door, Servers, begin, history, identity, key, vote};
 use crate::life::{ENTRIES, expected, floor, imports, life, marks, write};
-use crate::support::postgres::{OWNER, PASSWORD, READER};
+use crate::support::postgres::{OWNER, READER};
 
 const DATABASE: &str = "archive";
 
@@ -97,7 +97,7 @@ async fn read_as_web3signer(servers: &Servers) -> web3signer::SignerRecords {
         (servers.postgres.path(&format!("{READER}.pem")), servers.postgres.path(&format!("{READER}-key.pem")));
     let url = format!("{}?options=-csearch_path%3Dweb3signer", servers.postgres.url(READER, DATABASE));
     let server = ServerProof::Tls { ca: servers.postgres.path("ca.pem"), identity: Some(identity) };
-    let password = Some(zeroize::Zeroizing::new(PASSWORD.to_owned()));
+    let password = PasswordSource::File(servers.postgres.path("password"));
     web3signer::read(&Web3SignerDb { url, password, server, deadline: DEADLINE }).await.unwrap()
 }
 

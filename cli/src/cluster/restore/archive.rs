@@ -8,6 +8,7 @@ use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_raft::restore::Records;
 use consigner_rules::command::ClusterIdentity;
+use consigner_storage::database::ArchiveDb;
 use std::path::Path;
 
 /// Reads the archive that the configuration names. It must hold records of `old`, the cluster of the other sources.
@@ -20,15 +21,11 @@ pub(super) async fn read(file: &Path, old: Option<&ClusterIdentity>, new: &Clust
     let Some(config) = loaded.config.archive.postgres else {
         bail!("{shown} names no database (archive.postgres.url); segments of old nodes come with --survivor")
     };
-    records(config, old, new).await
+    records(config.database, old, new).await
 }
 
 #[cfg(not(feature = "postgres"))]
-async fn records(
-    _: consigner_node::config::PostgresConfig,
-    _: Option<&ClusterIdentity>,
-    _: &ClusterIdentity,
-) -> Result<Records> {
+async fn records(_: ArchiveDb, _: Option<&ClusterIdentity>, _: &ClusterIdentity) -> Result<Records> {
     bail!("this program was built without Postgres (feature `postgres`)")
 }
 
@@ -37,22 +34,18 @@ async fn records(
 const DEADLINE: std::time::Duration = std::time::Duration::from_secs(600);
 
 #[cfg(feature = "postgres")]
-async fn records(
-    config: consigner_node::config::PostgresConfig,
-    old: Option<&ClusterIdentity>,
-    new: &ClusterIdentity,
-) -> Result<Records> {
+async fn records(database: ArchiveDb, old: Option<&ClusterIdentity>, new: &ClusterIdentity) -> Result<Records> {
     use consigner_base::error::Error;
     use consigner_raft::restore::{RecordsKind, Removal};
     use consigner_storage::archive::{ArchiveError, ArchivedCluster, check_network};
-    let name = config.place();
+    let name = database.address();
     let failed = |source: ArchiveError| {
         let hint =
             "with another source the restore goes on without --archive, and the floor stands for what the archive knew";
         Error::new(format!("{name}: {hint}: {}", Error::from(source)))
     };
-    let config = consigner_node::config::PostgresConfig { deadline: DEADLINE, ..config };
-    let mut archive = config.database("consigner cluster restore").connect().await.map_err(failed)?;
+    let database = ArchiveDb { deadline: DEADLINE, application: "consigner cluster restore", ..database };
+    let mut archive = database.connect().await.map_err(failed)?;
     archive.check_schema().await.map_err(failed)?;
     let lineages = archive.lineages().await.map_err(failed)?;
     let own = new.genesis_validators_root;

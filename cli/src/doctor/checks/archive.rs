@@ -2,8 +2,9 @@
 
 use crate::doctor::report::Verdict;
 use consigner_api::wire::{ArchiveView, ExporterState};
-use consigner_node::config::{ArchiveConfig, PostgresConfig, PostgresPassword, PostgresServer};
+use consigner_node::config::{ArchiveConfig, PostgresConfig};
 use consigner_raft::OutboxLevel;
+use consigner_storage::database::{ChannelBinding, PasswordSource, ServerProof};
 
 /// A larger lag means that the database is down, or too slow for the signing rate.
 const LAG_WARN_S: u64 = 300;
@@ -11,7 +12,8 @@ const LAG_WARN_S: u64 = 300;
 /// Checks TLS, client certificate and channel binding of the database connection.
 pub fn connection(postgres: Option<&PostgresConfig>) -> Verdict {
     let Some(postgres) = postgres else { return Verdict::skip("no archive in a database: nothing goes over the wire") };
-    let PostgresServer::Verified { identity, .. } = &postgres.server else {
+    let database = &postgres.database;
+    let ServerProof::Tls { identity, .. } = &database.server else {
         return Verdict::fail(
             "archive.postgres.insecure-no-tls: whoever is in between can read and change the archive",
             "TLS on the server, archive.postgres.ca; remove the switch",
@@ -23,7 +25,8 @@ pub fn connection(postgres: Option<&PostgresConfig>) -> Verdict {
             "archive.postgres.cert and key, and clientcert=verify-full in pg_hba.conf",
         )
     });
-    let binding = (postgres.password != PostgresPassword::None && !postgres.binds_channel).then(|| {
+    let is_unbound = database.password != PasswordSource::None && database.channel_binding == ChannelBinding::Prefer;
+    let binding = is_unbound.then(|| {
         Verdict::warn(
             "archive.postgres.channel-binding is prefer: any holder of a certificate of the CA could relay the login",
             "require, unless PgBouncer is in between, which lacks channel binding",

@@ -1,0 +1,76 @@
+//! Options of a connection to Postgres. Configuration and flags use them also in a build without Postgres.
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The address and credentials of the archive's database. Files and variables are read on every connect.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ArchiveDb {
+    /// `postgres://USER@HOST:PORT/DATABASE`, without a password, which would show in the process list.
+    pub url: String,
+    /// Where the password comes from.
+    pub password: PasswordSource,
+    /// The CA that the server is checked against, and the client certificate.
+    pub server: ServerProof,
+    /// Whether SCRAM must be bound to the TLS channel, so that a proxy with a valid certificate cannot relay it.
+    pub channel_binding: ChannelBinding,
+    /// The time limit of each call; the server gets the same limit.
+    pub deadline: Duration,
+    /// The connection's name in `pg_stat_activity`.
+    pub application: &'static str,
+}
+
+impl ArchiveDb {
+    /// The usual name of a connection to the archive.
+    pub const APPLICATION: &str = "consigner archive";
+
+    /// The URL without the user: `HOST:PORT/NAME`.
+    #[must_use]
+    pub fn address(&self) -> String {
+        let rest = self.url.split_once("://").map_or(self.url.as_str(), |(_, rest)| rest);
+        let rest = rest.split('?').next().unwrap_or_default();
+        rest.rsplit_once('@').map_or(rest, |(_, address)| address).to_owned()
+    }
+}
+
+/// The source of the password.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum PasswordSource {
+    /// There is none: the certificate is enough.
+    None,
+    /// The first line of a file. Only its owner and group may read it.
+    File(PathBuf),
+    /// The value of this environment variable.
+    Env(String),
+}
+
+/// How the server proves who it is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum ServerProof {
+    /// TLS: a certificate of one of these CAs for the host of the URL (what libpq calls `verify-full`).
+    Tls {
+        /// CA certificates, PEM.
+        ca: PathBuf,
+        /// This side's certificate chain and key, PEM, if the server asks for one.
+        identity: Option<(PathBuf, PathBuf)>,
+    },
+    /// No TLS: anyone on the network path can read and change the traffic.
+    None,
+}
+
+/// Whether the password exchange must be bound to the TLS channel.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ChannelBinding {
+    /// Fail without channel binding.
+    Require,
+    /// Bind if the server supports it.
+    Prefer,
+}
+
+impl ChannelBinding {
+    /// The strictest that can work: binding needs TLS and a password.
+    #[must_use]
+    pub fn strictest(server: &ServerProof, password: &PasswordSource) -> Self {
+        if *server == ServerProof::None || *password == PasswordSource::None { Self::Prefer } else { Self::Require }
+    }
+}
