@@ -1,16 +1,17 @@
 //! Fetches outbox rows from any members that have them, for a hole in this node's outbox or a database that lost rows.
 //!
 //! All members, this node included, are asked for the same page. An answer counts only for the range that the member
-//! has completely. Rows are equal on every node, so a member that contradicts this node is excluded; if other members
-//! contradict each other, all of them are.
+//! has completely. Rows are equal on every node, so a member that contradicts any row of this node is excluded; if
+//! other members contradict each other, all of them are.
 
 use super::serve::{ROWS_MAX, read};
-use super::{MemberRows, on_disk};
+use super::{MemberRows, OutboxTaskError, on_disk};
 use crate::cluster::Cluster;
 use crate::outbox::{Recorded, decoded};
 use crate::peer::wire::{self, AskRows, Row, Rows};
 use crate::types::Member;
 use consigner_base::error::one_line;
+use consigner_storage::{OutboxError, SegmentError};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -33,7 +34,7 @@ impl PeerAnswers {
         self.0.iter().filter_map(|(node, said)| Some((*node, reason(said)?))).collect()
     }
 
-    pub(super) fn contradicts(&mut self, node: u64, index: u64) {
+    fn contradicts(&mut self, node: u64, index: u64) {
         metrics::counter!("consigner_outbox_conflicts_total").increment(1);
         tracing::error!(node, index, "a member's outbox row differs from another node's; its rows are not used");
         self.0.insert(node, MemberRows::Contradicts(index));
@@ -70,11 +71,29 @@ impl Cluster {
         while after < upto {
             let asked = AskRows { after, upto, max: ROWS_MAX };
             match combine(self.ask_members(asked, answers).await, asked, self.node_id(), answers) {
-                Outcome::Page(page) => return Some(page),
+                Outcome::Page(page) => match self.first_contradiction(&page).await {
+                    None => return Some(page),
+                    Some(index) => page.nodes.into_iter().for_each(|node| answers.contradicts(node, index)),
+                },
                 Outcome::Retry(next) => after = next,
             }
         }
         None
+    }
+
+    /// This node may have some rows of a page although it could not answer for all of it. An outbox that cannot be read
+    /// contradicts nobody.
+    async fn first_contradiction(&self, page: &PeerRows) -> Option<u64> {
+        if page.nodes.contains(&self.node_id()) {
+            return None;
+        }
+        let PeerRows { after, upto, .. } = *page;
+        let rows = page.encoded.clone();
+        let compared = on_disk(self, move |outbox| outbox.compare(after, upto, &rows)).await;
+        let Err(OutboxTaskError::Outbox(OutboxError::Segment(SegmentError::Conflict(index)))) = compared else {
+            return None;
+        };
+        Some(index)
     }
 
     pub(super) async fn ask_members(&self, asked: AskRows, answers: &mut PeerAnswers) -> BTreeMap<u64, Rows> {

@@ -3,11 +3,11 @@
 //! Holes below the cursor are skipped, because the archive has those rows. So are rows that were removed on purpose.
 
 use super::fetch::PeerAnswers;
-use super::{MemberRows, OutboxMode, OutboxTaskError, RepairStatus, on_disk};
+use super::{MemberRows, OutboxMode, RepairStatus, on_disk};
 use crate::cluster::Cluster;
 use crate::peer::wire::AskRows;
 use consigner_base::error::one_line;
-use consigner_storage::{Outbox, OutboxError, SegmentError};
+use consigner_storage::Outbox;
 use std::time::{Duration, Instant};
 
 /// No new page is fetched after this long, so that purging and spilling get their turn. Twice the wait for a member
@@ -65,9 +65,6 @@ impl Cluster {
                     "rows that were missing in the outbox came from a member"
                 );
                 return Some((page.after, page.upto));
-            }
-            Err(OutboxTaskError::Outbox(OutboxError::Segment(SegmentError::Conflict(index)))) => {
-                page.nodes.into_iter().for_each(|node| answers.contradicts(node, index));
             }
             Err(error) => {
                 metrics::counter!("consigner_outbox_failures_total").increment(1);

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::{Outbox, OutboxError, check_order, since};
-use crate::segments::{Catalog, Page, Row, SegmentError};
+use crate::segments::{Page, Row, SegmentError};
 
 impl Outbox {
     /// Fills holes from `rows`, another node's complete rows of `(after, upto]`. Rows that are not missing here are
@@ -18,11 +18,11 @@ impl Outbox {
     pub fn fill(&self, after: u64, upto: u64, rows: Vec<Row>) -> Result<(), OutboxError> {
         check_order(&rows, after, upto)?;
         let _moving = self.start_moving();
+        self.compare(after, upto, &rows)?;
         let rows: BTreeMap<u64, Vec<u8>> = rows.into_iter().collect();
         let gaps = {
             let catalog = self.catalog();
             let from = after.max(catalog.floor());
-            self.compare(&catalog, from, upto, &rows)?;
             let coverage = self.coverage(&catalog)?;
             coverage.gaps(from, upto.min(since(&coverage)))
         };
@@ -46,22 +46,21 @@ impl Outbox {
         Ok(())
     }
 
-    /// Each of our rows must be among theirs, and they must have no more where we are complete.
-    fn compare(
-        &self,
-        catalog: &Catalog,
-        after: u64,
-        upto: u64,
-        theirs: &BTreeMap<u64, Vec<u8>>,
-    ) -> Result<(), OutboxError> {
-        let mut after = after;
+    /// Compares another node's complete rows of `(after, upto]` with what this node has of them, even within a hole.
+    ///
+    /// # Errors
+    /// [`SegmentError::Conflict`] unless each of our rows is among theirs, and they have no more where we are complete.
+    pub fn compare(&self, after: u64, upto: u64, theirs: &[Row]) -> Result<(), OutboxError> {
+        let theirs: BTreeMap<u64, &Vec<u8>> = theirs.iter().map(|(index, row)| (*index, row)).collect();
+        let catalog = self.catalog();
+        let mut after = after.max(catalog.floor());
         while after < upto {
             let mut page = Page::new(after, upto, COMPARED);
-            self.gather(catalog, &mut page)?;
+            self.gather(&catalog, &mut page)?;
             let end = page.bound();
             let ours: BTreeMap<u64, Vec<u8>> = page.finish()?.into_iter().collect();
             let other = ours.iter().find(|(index, row)| theirs.get(index) != Some(row)).map(|(index, _)| *index);
-            let coverage = self.coverage(catalog)?;
+            let coverage = self.coverage(&catalog)?;
             let mut unknown = theirs.range(after + 1..=end).map(|(index, _)| *index);
             let more = unknown.find(|index| !ours.contains_key(index) && coverage.covers(*index));
             if let Some(index) = other.or(more) {
