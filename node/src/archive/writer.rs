@@ -41,7 +41,7 @@ impl<'a> Writer<'a> {
         cluster.barrier(BARRIER_DEADLINE).await.map_err(|error| ErrorKind::Cluster.error(error.to_string()))?;
         check_rules(cluster).await?;
         let mut archive = database.connect_to_primary().await?;
-        archive.check_schema().await?;
+        archive.ensure_schema().await?;
         let lineage = enter(&mut archive, cluster, &identity).await?;
         Ok(Self { cluster, status, batch_size, archive, lineage, deadline: database.deadline, standbys_counted: None })
     }

@@ -1,11 +1,11 @@
 //! A database that lost rows gets back those that any node still has, and records the rest as a gap.
 
-use crate::postgres::Postgres;
+use crate::postgres::{Postgres, WRITER};
 use crate::site::{LOST, Site};
 use crate::support::{DEADLINE, until};
 use crate::trouble::{GIB, TINY, disk_of_size};
 use consigner_api::ArchiveAccess as _;
-use consigner_api::wire::RecoveredRange;
+use consigner_api::wire::{ExporterState, RecoveredRange};
 use consigner_raft::{Leadership, OutboxMode, OutboxOptions, Recorded, Retention, SpillLimits};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,6 +15,11 @@ use std::time::Duration;
 /// Outbox options that spill after a few rows.
 fn options(mode: OutboxMode) -> OutboxOptions {
     OutboxOptions { mode, spill: SpillLimits { rows: 4, bytes: 1 << 20 }, ..OutboxOptions::default() }
+}
+
+/// A single node that keeps confirmed rows.
+pub fn one_that_keeps() -> BTreeMap<u64, OutboxOptions> {
+    [(1, OutboxOptions { keep_confirmed: Duration::from_secs(3600), ..options(OutboxMode::Archived) })].into()
 }
 
 /// Two nodes that export to the database, and a third that keeps its rows with this retention.
@@ -84,8 +89,7 @@ async fn a_gap_by_order_is_closed_by_order(site: &mut Site<'_>) {
 /// The database is emptied and gets a gap; then a backup turns up that has the rows of the gap.
 pub async fn a_backup_from_before_a_gap_needs_no_command(postgres: &Postgres) {
     let size = Arc::new(AtomicU64::new(TINY));
-    let keeping = OutboxOptions { keep_confirmed: Duration::from_secs(3600), ..options(OutboxMode::Archived) };
-    let mut site = Site::start(postgres, "backup", [(1, keeping)].into(), &[1], Some(disk_of_size(&size))).await;
+    let mut site = Site::start(postgres, "backup", one_that_keeps(), &[1], Some(disk_of_size(&size))).await;
     site.attest(1, 40).await;
     site.archived(1, &[1]).await;
     until("old rows leave the node", || site.cluster(1).outbox_status().since > 0).await;
@@ -157,8 +161,7 @@ pub async fn a_hole_in_the_leaders_outbox_waits_for_every_member(postgres: &Post
 
 /// A database falls back, and one of its remaining rows was altered, before or after its new head.
 pub async fn what_stands_in_the_database_is_compared(postgres: &Postgres) {
-    let keeping = OutboxOptions { keep_confirmed: Duration::from_secs(3600), ..options(OutboxMode::Archived) };
-    let mut site = Site::start(postgres, "compared", [(1, keeping)].into(), &[1], None).await;
+    let mut site = Site::start(postgres, "compared", one_that_keeps(), &[1], None).await;
     for which in ["min", "max"] {
         site.attest(1, 12).await;
         site.archived(1, &[1]).await;
@@ -167,15 +170,39 @@ pub async fn what_stands_in_the_database_is_compared(postgres: &Postgres) {
         let fall_back =
             "DELETE FROM consigner.batches WHERE last_index = (SELECT max(last_index) FROM consigner.batches)";
         site.sql(&format!("{}; {fall_back}", alter("peer || '!'")));
-        site.later("the alarm", || {
-            let trouble = site.exporters[&1].archive.status().trouble;
-            trouble.is_some_and(|it| it.class == "conflict" && it.reason.contains(&format!("log index {index}, place")))
-        })
-        .await;
+        site.failing(1, "conflict", &format!("log index {index}, place")).await;
         site.sql(&alter("rtrim(peer, '!')"));
         site.archived(1, &[1]).await;
         assert!(site.verified(1).await.gaps.is_empty());
     }
+}
+
+/// The database is dropped and created empty; then only its schema is dropped.
+pub async fn missing_tables_are_created_if_the_role_may(postgres: &Postgres) {
+    let mut site = Site::start(postgres, "emptied", one_that_keeps(), &[1], None).await;
+    site.attest(1, 7).await;
+    site.archived(1, &[1]).await;
+
+    postgres.sql("postgres", "DROP DATABASE emptied WITH (FORCE)");
+    postgres.archive("emptied");
+    site.failing(1, "schema", "GRANT CREATE ON DATABASE").await;
+    site.sql(&format!("GRANT CREATE ON DATABASE emptied TO {WRITER}"));
+    is_refilled(&mut site).await;
+
+    // A running exporter could deadlock with the drop.
+    site.exporters.clear();
+    postgres.end_sessions();
+    site.sql("DROP SCHEMA consigner CASCADE");
+    site.export(1);
+    is_refilled(&mut site).await;
+}
+
+async fn is_refilled(site: &mut Site<'_>) {
+    site.later("the tables", || site.exporters[&1].archive.status().state == ExporterState::Exporting).await;
+    site.attest(1, 1).await;
+    site.archived(1, &[1]).await;
+    assert!(site.verified(1).await.gaps.is_empty());
+    assert_eq!(site.targets(), site.newest());
 }
 
 /// The leader dies between writing the gap and the rows after it.

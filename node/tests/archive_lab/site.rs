@@ -53,7 +53,7 @@ impl<'p> Site<'p> {
         until("the rules", || lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3))
             .await;
         postgres.archive(database);
-        let config = config(postgres, WRITER, database);
+        let config = config(postgres, database);
         let mut site = Self { postgres, lab, exporters: BTreeMap::new(), database, config, target: 0 };
         let roles = Roles { writer: Some(WRITER.to_owned()), reader: Some(READER.to_owned()) };
         migrate::apply(&mut site.connect(OWNER).await, &roles).await.unwrap();
@@ -160,6 +160,12 @@ impl<'p> Site<'p> {
         found.unwrap()
     }
 
+    /// Waits until this node's current failure has this class, and this text in its reason.
+    pub async fn failing(&self, id: u64, class: &str, text: &str) {
+        let trouble = || self.exporters[&id].archive.status().trouble;
+        self.later(text, || trouble().is_some_and(|it| it.class == class && it.reason.contains(text))).await;
+    }
+
     /// Retries during an election or while the database does not answer, but fails if that lasts.
     pub async fn backfill(&self, id: u64, accept_gap: bool) -> Result<BackfillReport, String> {
         let began = Instant::now();
@@ -175,7 +181,7 @@ impl<'p> Site<'p> {
 
     /// Asserts that the chain is intact and ends at the cluster's cursor.
     pub async fn verified(&self, id: u64) -> VerifyReport {
-        let mut archive = self.connect(READER).await;
+        let mut archive = self.connect(WRITER).await;
         let lineages = archive.lineages().await.unwrap();
         let report = verify(&mut archive, &lineages[0], None, |_, _| ()).await.unwrap();
         assert!(report.is_complete(), "{report:#?}");
@@ -188,11 +194,11 @@ impl<'p> Site<'p> {
     }
 }
 
-fn config(postgres: &Postgres, role: &str, database: &str) -> PostgresConfig {
+fn config(postgres: &Postgres, database: &str) -> PostgresConfig {
     // Long enough for a loaded machine to connect; a hanging database delays the test by as much.
     let deadline = Duration::from_secs(3);
     PostgresConfig {
-        database: ArchiveDb { application: ArchiveDb::APPLICATION, ..archive_db(postgres, role, database, deadline) },
+        database: ArchiveDb { application: ArchiveDb::APPLICATION, ..archive_db(postgres, WRITER, database, deadline) },
         // Few, so that there is more than one batch of everything.
         batch_rows: 5,
         flush_interval: Duration::from_millis(50),

@@ -1,6 +1,6 @@
 //! Migrates the tables to this binary's version, and grants the writer and the reader their rights.
 //!
-//! Forward only: nothing is ever dropped or rewritten. Everything runs in one transaction under a lock, so concurrent
+//! Forward only: no row is ever dropped or rewritten. Everything runs in one transaction under a lock, so concurrent
 //! migrations are safe. The writer may read and insert, the reader may read, and neither may do anything else.
 
 use consigner_rules::command::ClusterIdentity;
@@ -36,6 +36,13 @@ const ROLES: &str = "SELECT r.name, p.rolname IS NOT NULL, coalesce(pg_has_role(
         OR EXISTS (SELECT FROM pg_roles w WHERE w.rolname = 'pg_write_all_data' AND pg_has_role(p.oid, w.oid, 'MEMBER')),
         false)
     FROM unnest($1::text[]) AS r (name) LEFT JOIN pg_roles p ON p.rolname = r.name";
+
+const MAY_CREATE: &str = "SELECT has_database_privilege(current_database(), 'CREATE')";
+
+/// Removes what `DROP SCHEMA consigner CASCADE` leaves behind. Without `CASCADE` it fails if anything else is there.
+const DROP_REMAINS: &str = "DROP FUNCTION IF EXISTS consigner_view.unsigned(bigint), consigner_view.at(bigint);
+    DROP VIEW IF EXISTS web3signer.database_version;
+    DROP SCHEMA IF EXISTS consigner_view, web3signer";
 
 /// The tables other than those in [`Table::ALL`].
 const OTHER_TABLES: [&str; 5] = ["clusters", "validators", "batches", "gaps", "baselines"];
@@ -77,6 +84,24 @@ impl Archive {
         };
         Err(ErrorKind::Schema.error(format!("{problem}; run `consigner archive migrate`")))
     }
+
+    /// Like [`Archive::check_schema`], but creates the tables in a database that has none. Existing tables are never
+    /// upgraded, because that would lock out the nodes with an older binary.
+    pub async fn ensure_schema(&mut self) -> Result<(), ArchiveError> {
+        if found(&self.begin("say the version of its tables").await?).await? > 0 {
+            return self.check_schema().await;
+        }
+        let may_create: bool = self.begin("say the rights of this role").await?.value(MAY_CREATE, &[]).await?;
+        if !may_create {
+            return Err(ErrorKind::Schema.error(
+                "the database has no archive schema, and this role may not create it: restore a backup, run `consigner \
+                 archive migrate` as the owner, or GRANT CREATE ON DATABASE to this role",
+            ));
+        }
+        apply(self, &Roles::default()).await?;
+        tracing::warn!("the database had no archive schema; it was created, and belongs to the role of the nodes");
+        Ok(())
+    }
 }
 
 /// Returns what [`apply`] would do.
@@ -89,6 +114,9 @@ pub async fn apply(archive: &mut Archive, roles: &Roles) -> Result<Plan, Archive
     let transaction = archive.begin("migrate").await?;
     transaction.query(LOCK, &[]).await?;
     let plan = planned(&transaction, roles).await?;
+    if plan.found == 0 {
+        transaction.script(DROP_REMAINS).await?;
+    }
     for step in &plan.steps {
         transaction.script(step.sql).await?;
         let checksum = step.checksum();
