@@ -6,14 +6,15 @@
 //! database's chain.
 
 use super::batch::read_outbox;
+use super::compare::Comparison;
 use super::recovery_plan::{RecoveryPlan, batches};
 use super::writer::Writer;
 use consigner_api::wire::{BackfillReport, CursorView, RecoveredRange};
 use consigner_raft::{Cluster, PeerAnswers};
-use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
-use consigner_storage::archive::{ArchiveError, BATCH_ROWS_MAX, ErrorKind, Gap};
+use consigner_rules::archive::ArchiveCursor;
+use consigner_storage::archive::{ArchiveError, ErrorKind, Gap};
 
-/// How many entries before the head are compared row by row; `archive verify` reads all.
+/// How many entries before the head are compared before the export goes on; older ones follow beside it.
 const COMPARED_ENTRIES: u64 = 1_024;
 
 /// Returns the cursor at which database and cluster now agree, and what was done.
@@ -37,9 +38,13 @@ pub(super) async fn backfill(
     let mut at = head;
     if head != mark || accept_gap.is_some() {
         check_not_ahead(&head, cluster.applied_index())?;
-        compare_newest_rows(writer, &head, &mark, &gaps).await?;
         let plan = plan_recovery(writer, &head, &mark, &gaps, accept_gap == Some(true)).await?;
         report.unheard = plan.answers.unheard();
+        let after = head.index.min(mark.index).saturating_sub(COMPARED_ENTRIES);
+        let mut newest = Comparison { after, upto: head.index };
+        while !newest.is_done() {
+            newest.step(writer, &head).await?;
+        }
         if head.index < mark.index {
             tracing::warn!(
                 head = head.index,
@@ -72,31 +77,6 @@ pub(super) async fn backfill(
     }
     report.after = (at.index > 0).then(|| CursorView::from(&at));
     Ok((at, report))
-}
-
-/// Compares the database's newest rows with this node's own: the chain in `batches` would not show a row that was
-/// altered or deleted later.
-async fn compare_newest_rows(
-    writer: &mut Writer<'_>,
-    head: &ArchiveCursor,
-    mark: &ArchiveCursor,
-    gaps: &[Gap],
-) -> Result<(), ArchiveError> {
-    let since = read_outbox(writer.cluster, Cluster::recorded_since).await?;
-    let first = head.index.min(mark.index).saturating_sub(COMPARED_ENTRIES).max(since);
-    let mut after = gaps.iter().map(|gap| gap.upto).fold(first, u64::max);
-    while after < head.index {
-        let own = writer.read(ArchiveCursor { index: after, ..*head }, head.index).await?;
-        let found = match writer.archive.rows_after(&writer.lineage, after, own.after.index, 2 * BATCH_ROWS_MAX).await {
-            Err(error) if error.kind == ErrorKind::Content => return Err(altered(&error.message)),
-            found => found?,
-        };
-        if let Some((index, ordinal)) = first_difference(&own.rows, &found) {
-            return Err(altered(&format!("log index {index}, place {ordinal} differs")));
-        }
-        after = own.after.index;
-    }
-    Ok(())
 }
 
 /// Asks the members for the rows between head and cursor, and fails unless the export may continue from the head.
@@ -231,12 +211,6 @@ fn agreed_on(mark: &ArchiveCursor) -> String {
     format!("when the cluster had agreed on log index {} with chain {}", mark.index, mark.chain)
 }
 
-/// Log index and ordinal of the first row that differs, or that only one side has.
-fn first_difference(own: &[ArchiveRow], found: &[ArchiveRow]) -> Option<(u64, u32)> {
-    let same = own.iter().zip(found).take_while(|(own, found)| own == found).count();
-    [own.get(same), found.get(same)].into_iter().flatten().map(|row| (row.index, row.ordinal)).min()
-}
-
 fn check_not_ahead(head: &ArchiveCursor, applied: u64) -> Result<(), ArchiveError> {
     if head.index <= applied {
         return Ok(());
@@ -262,17 +236,11 @@ fn waits_for_members(head: &ArchiveCursor, mark: &ArchiveCursor, plan: &Recovery
     ))
 }
 
-fn altered(what: &str) -> ArchiveError {
-    ErrorKind::Conflict.error(format!(
-        "the archive has another content than the cluster recorded ({what}): it was altered, or is another one; see \
-         `consigner archive verify`"
-    ))
-}
-
 fn forked(expected: &ArchiveCursor, plan: &RecoveryPlan, has_more_rows: bool) -> ArchiveError {
     let ArchiveCursor { index, rows, chain } = plan.reached;
-    let mut error = altered(&format!(
-        "at log index {index} chain {chain} with {rows} rows, and {} with {}",
+    let mut error = ErrorKind::Conflict.error(format!(
+        "the archive has another content than the cluster recorded (at log index {index} chain {chain} with {rows} \
+         rows, and {} with {}): it was altered, or is another one; see `consigner archive verify`",
         expected.chain, expected.rows
     ));
     if has_more_rows {
@@ -288,8 +256,7 @@ fn forked(expected: &ArchiveCursor, plan: &RecoveryPlan, has_more_rows: bool) ->
 #[cfg(test)]
 mod tests {
     use super::*;
-    use consigner_rules::archive::archive_rows;
-    use consigner_rules::{Change, Root};
+    use consigner_rules::Root;
 
     fn at(index: u64, rows: u64, chain: u8) -> ArchiveCursor {
         ArchiveCursor { index, rows, chain: Root([chain; 32]) }
@@ -352,17 +319,5 @@ mod tests {
             report.given.iter().map(|part| (part.nodes.len(), part.after, part.upto, part.rows)).collect();
         assert_eq!(given, [(1, 10, 30, 5), (1, 40, 50, 2), (2, 50, 60, 3)]);
         assert_eq!(report.rows, 10);
-    }
-
-    #[test]
-    fn an_altered_missing_or_added_row_is_named() {
-        let rows = |entries: &[(u64, u64)]| -> Vec<ArchiveRow> {
-            entries.iter().flat_map(|&(index, it)| archive_rows(index, 1, vec![Change::PolicyRenewed(it)])).collect()
-        };
-        let own = rows(&[(3, 1), (5, 1)]);
-        assert_eq!(first_difference(&own, &own), None);
-        assert_eq!(first_difference(&own, &rows(&[(3, 1), (5, 2)])), Some((5, 0)));
-        assert_eq!(first_difference(&own, &rows(&[(5, 1)])), Some((3, 0)));
-        assert_eq!(first_difference(&own, &rows(&[(3, 1), (5, 1), (6, 1)])), Some((6, 0)));
     }
 }

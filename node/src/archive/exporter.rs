@@ -1,9 +1,11 @@
 //! The exporter's loop. While this node leads: connect, backfill, then repeatedly write a batch and move the cursor.
+//! Between batches, the older rows are compared.
 //!
 //! Every failure is handled alike: drop the connection, pause, and start again from the database's head.
 
 use super::backfill::backfill;
 use super::batch::BatchSize;
+use super::compare::Comparison;
 use super::status::SharedStatus;
 use super::writer::Writer;
 use consigner_api::ArchiveAccessError;
@@ -22,6 +24,9 @@ const LEADER_POLL: Duration = Duration::from_millis(250);
 
 /// A restarted database is back within seconds, and an operator who fixed something should see it within a minute.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
+
+/// How often the comparison starts again while nothing fails: within the default of `keep-confirmed-hours`.
+const COMPARISON_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// An operator's `archive backfill`.
 pub(super) struct BackfillRequest {
@@ -62,10 +67,13 @@ impl Exporter {
         }
     }
 
-    /// Exports until something fails, this node stops leading, or an operator asks for a backfill.
+    /// Exports until something fails, this node stops leading, or a backfill or a new comparison is due.
     async fn export(&mut self, failures: &mut u32) -> Result<(), ArchiveError> {
         let mut writer = Writer::connect(&self.database, &self.cluster, &self.status, &mut self.batch_size).await?;
         let (mut mark, _) = backfill(&mut writer, None).await?;
+        let connected = Instant::now();
+        let mut older = Comparison { after: 0, upto: mark.index };
+        let mut is_first = true;
         while leads(&self.cluster) && self.requests.is_empty() {
             writer.check_successor().await?;
             writer.check_standbys().await?;
@@ -78,11 +86,24 @@ impl Exporter {
                 writer.advance(&mark, batch.after).await?;
                 mark = batch.after;
             }
-            self.status.exporting();
-            *failures = 0;
-            if !batch.is_full(writer.batch_size.rows()) {
-                sleep(&self.cluster, &self.requests, self.flush_interval).await;
+            if std::mem::take(&mut is_first) {
+                self.status.exporting();
+                *failures = 0;
             }
+            if batch.is_full(writer.batch_size.rows()) {
+                continue;
+            }
+            if !older.is_done() {
+                match older.step(&mut writer, &mark).await {
+                    Err(error) if error.kind == ErrorKind::Conflict => self.status.altered(error),
+                    // The rows were purged meanwhile.
+                    Err(error) if error.kind == ErrorKind::Hole => {}
+                    compared => compared?,
+                }
+            } else if connected.elapsed() >= COMPARISON_INTERVAL {
+                break;
+            }
+            sleep(&self.cluster, &self.requests, self.flush_interval).await;
         }
         Ok(())
     }

@@ -9,6 +9,7 @@
 mod access;
 mod backfill;
 mod batch;
+mod compare;
 mod exporter;
 mod other_cluster;
 mod recovery_plan;

@@ -115,11 +115,22 @@ impl SharedStatus {
         let reason =
             format!("the database had fallen back from log index {mark} to {head}; {rows} rows were written again");
         tracing::info!(reason, "the archive takes records again");
-        let now_ms = now_ms();
         let mut status = self.lock();
         enter(&mut status, ExporterState::Exporting, None);
-        status.last_trouble =
-            Some(ExportFailure { class: "behind".to_owned(), reason, since_ms: now_ms, last_ms: now_ms, times: 1 });
+        status.last_trouble = Some(failure("behind", reason));
+    }
+
+    /// Rows were missing from the middle of the archive. No failover or restore does that, so it counts as a conflict.
+    pub(super) fn refilled(&self, (after, upto): (u64, u64), rows: u64) {
+        counter!(BACKFILLED).increment(rows);
+        let reason =
+            format!("{rows} rows of the log indexes ({after}, {upto}] had been deleted, and were written again");
+        self.lock().last_trouble = Some(conflict(reason));
+    }
+
+    /// An old row differs. The export goes on, and this stays the current failure until the next connection.
+    pub(super) fn altered(&self, error: ArchiveError) {
+        self.lock().trouble = Some(conflict(error.message));
     }
 
     /// Warns while the database has standbys and its commits wait for none of them.
@@ -145,6 +156,18 @@ impl SharedStatus {
         status.lag_entries = entries;
         status.lag_seconds = seconds;
     }
+}
+
+/// Counts and logs a conflict that does not stop the export.
+fn conflict(reason: String) -> ExportFailure {
+    counter!(ERRORS, "class" => "conflict").increment(1);
+    tracing::error!(reason, "rows of the archive were changed after they were written");
+    failure("conflict", reason)
+}
+
+fn failure(class: &str, reason: String) -> ExportFailure {
+    let now_ms = now_ms();
+    ExportFailure { class: class.to_owned(), reason, since_ms: now_ms, last_ms: now_ms, times: 1 }
 }
 
 /// Changes the state; the current failure, if any, becomes the last one.

@@ -75,13 +75,27 @@ impl<'a> Writer<'a> {
         let begun = Instant::now();
         let Batch { before, rows, after, .. } = batch;
         let written = self.archive.write(&self.lineage, before, rows, after, self.cluster.node_id()).await;
-        if written.as_ref().is_err_and(|error| error.kind == ErrorKind::Deadline) {
-            self.batch_size.missed(rows.len());
-        }
-        written?;
+        written.inspect_err(|error| self.shrink_if_late(error, batch))?;
         self.batch_size.took(rows.len(), begun.elapsed(), self.deadline);
         self.status.wrote(rows.len(), begun.elapsed(), after);
         Ok(())
+    }
+
+    /// Inserts the rows of a batch that the database has lost from the middle of the chain that ends at `head`.
+    pub(super) async fn refill(&mut self, head: &ArchiveCursor, batch: &Batch) -> Result<(), ArchiveError> {
+        let range = (batch.before.index, batch.after.index);
+        let refilled = self.archive.refill(&self.lineage, head, range, &batch.rows).await;
+        let rows = refilled.inspect_err(|error| self.shrink_if_late(error, batch))?;
+        if rows > 0 {
+            self.status.refilled(range, rows);
+        }
+        Ok(())
+    }
+
+    fn shrink_if_late(&mut self, error: &ArchiveError, batch: &Batch) {
+        if error.kind == ErrorKind::Deadline {
+            self.batch_size.missed(batch.rows.len());
+        }
     }
 
     /// Records that the rows between the two cursors are lost. Returns how many validators' maxima stand in for them.

@@ -177,6 +177,27 @@ pub async fn what_stands_in_the_database_is_compared(postgres: &Postgres) {
     }
 }
 
+/// The head of the chain stays where it is, so only a comparison of the rows shows either.
+pub async fn deleted_rows_come_back_and_altered_ones_are_an_alarm(postgres: &Postgres) {
+    let mut site = Site::start(postgres, "middle", one_that_keeps(), &[1], None).await;
+    site.attest(1, 12).await;
+    site.archived(1, &[1]).await;
+
+    site.sql("DELETE FROM consigner.signed_attestations WHERE target_epoch IN (2, 9)");
+    postgres.end_sessions();
+    site.later("the deleted rows", || site.targets() == site.newest()).await;
+    assert!(site.troubled(1, "conflict").await.reason.contains("had been deleted"));
+    assert!(site.verified(1).await.gaps.is_empty());
+
+    site.sql("UPDATE consigner.signed_attestations SET peer = 'altered' WHERE target_epoch = 3");
+    postgres.end_sessions();
+    site.failing(1, "conflict", "another content").await;
+    site.attest(1, 1).await;
+    site.archived(1, &[1]).await;
+    site.failing(1, "conflict", "another content").await;
+    assert_eq!(site.sql("SELECT DISTINCT peer FROM consigner.signed_attestations WHERE target_epoch = 3"), "altered");
+}
+
 /// The database is dropped and created empty; then only its schema is dropped.
 pub async fn missing_tables_are_created_if_the_role_may(postgres: &Postgres) {
     let mut site = Site::start(postgres, "emptied", one_that_keeps(), &[1], None).await;

@@ -24,6 +24,7 @@ async fn the_exporter_beside_a_real_database() {
     backfill::what_a_single_member_still_has_comes_back(&postgres).await;
     backfill::a_backfill_that_was_cut_off_is_gone_on_with(&postgres).await;
     backfill::what_stands_in_the_database_is_compared(&postgres).await;
+    backfill::deleted_rows_come_back_and_altered_ones_are_an_alarm(&postgres).await;
     backfill::missing_tables_are_created_if_the_role_may(&postgres).await;
     trouble::a_database_that_hangs_or_is_full_is_waited_for(&postgres).await;
     successor::a_cluster_that_was_replaced_stops_exporting_and_alarms(&postgres).await;

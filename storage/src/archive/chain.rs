@@ -96,7 +96,7 @@ impl<'a> Append<'a> {
     }
 }
 
-async fn check_head(
+pub(super) async fn check_head(
     transaction: &Transaction<'_>,
     lineage: &ArchivedCluster,
     expected: &ArchiveCursor,

@@ -37,7 +37,7 @@ impl Archive {
         }
         let append = Append::begin(self.begin("write a gap").await?, lineage, *before, *after).await?;
         // Stored rows are not lost, and a gap over them could never be verified.
-        check_only(&append, &[]).await?;
+        check_only(&append.transaction, (lineage.id, append.after_index, append.last_index), &[]).await?;
         let values: [Parameter<'_>; 5] = [
             (&lineage.id, Type::INT4),
             (&append.after_index, Type::INT8),

@@ -79,7 +79,7 @@ pub(super) async fn gaps(transaction: &Transaction<'_>, lineage: i32) -> Result<
 }
 
 /// Cluster number, after, upto.
-type Range = (i32, i64, i64);
+pub(super) type Range = (i32, i64, i64);
 
 async fn entries(transaction: &Transaction<'_>, range: Range, max: usize) -> Result<Vec<ArchiveRow>, ArchiveError> {
     let mut found = first(transaction, range, Some(max.saturating_add(1))).await?;

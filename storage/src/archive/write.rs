@@ -9,10 +9,11 @@ use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use super::chain::Append;
+use super::chain::{Append, check_head};
 use super::columns::{TableRows, signed_index};
 use super::project::{Projection, Table};
-use super::session::{Parameter, column};
+use super::read::Range;
+use super::session::{Parameter, Transaction, column};
 use super::validators::validator_ids;
 use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind};
 
@@ -51,30 +52,53 @@ impl Archive {
         node: u64,
     ) -> Result<Written, ArchiveError> {
         check(before, rows, after)?;
-        let projected: Vec<_> = rows.iter().map(|row| (row, Projection::of(&row.change))).collect();
         let append = Append::begin(self.begin("write a batch").await?, lineage, *before, *after).await?;
-        let transaction = &append.transaction;
-        let partitions: BTreeSet<u64> = rows.iter().map(|row| row.index / PARTITION * PARTITION).collect();
-        let partitions = partitions.into_iter().map(signed_index).collect::<Result<Vec<_>, _>>()?;
-        transaction.query(PARTITIONS, &[(&partitions, Type::INT8_ARRAY)]).await?;
-        let ids =
-            validator_ids(transaction, projected.iter().filter_map(|(_, row)| row.public_key()).collect()).await?;
-        let has_strays = !stored_places(&append, 1).await?.is_empty();
-        let mut new = 0;
-        for table in Table::ALL {
-            let Some(rows) = TableRows::of(table, &projected, &ids)? else { continue };
-            let parameters = rows.parameters(&lineage.id);
-            new += transaction.execute(&rows.insert(has_strays), &parameters).await?;
-            if has_strays && let Some(row) = transaction.query(&rows.differing(), &parameters).await?.first() {
-                return Err(conflict(place(row)?));
-            }
-        }
-        if has_strays {
-            check_only(&append, rows).await?;
-        }
+        let new =
+            insert_missing(&append.transaction, (lineage.id, append.after_index, append.last_index), rows).await?;
         append.commit(false, node).await?;
         Ok(Written { new, known: (rows.len() as u64).saturating_sub(new) })
     }
+
+    /// Compares the stored rows of `(after, upto]` with `rows`, inserts the missing ones, and returns their number.
+    ///
+    /// Changes nothing if a row differs, or if the chain does not end at `head`, which must not be before `upto`.
+    pub async fn refill(
+        &mut self,
+        lineage: &ArchivedCluster,
+        head: &ArchiveCursor,
+        (after, upto): (u64, u64),
+        rows: &[ArchiveRow],
+    ) -> Result<u64, ArchiveError> {
+        let transaction = self.begin("compare rows").await?;
+        check_head(&transaction, lineage, head).await?;
+        let new = insert_missing(&transaction, (lineage.id, signed_index(after)?, signed_index(upto)?), rows).await?;
+        transaction.commit().await?;
+        Ok(new)
+    }
+}
+
+/// Makes the range hold exactly these rows, by inserting only. Returns how many were missing.
+async fn insert_missing(transaction: &Transaction<'_>, range: Range, rows: &[ArchiveRow]) -> Result<u64, ArchiveError> {
+    let (lineage, ..) = range;
+    let projected: Vec<_> = rows.iter().map(|row| (row, Projection::of(&row.change))).collect();
+    let partitions: BTreeSet<u64> = rows.iter().map(|row| row.index / PARTITION * PARTITION).collect();
+    let partitions = partitions.into_iter().map(signed_index).collect::<Result<Vec<_>, _>>()?;
+    transaction.query(PARTITIONS, &[(&partitions, Type::INT8_ARRAY)]).await?;
+    let ids = validator_ids(transaction, projected.iter().filter_map(|(_, row)| row.public_key()).collect()).await?;
+    let has_rows = !stored_places(transaction, range, 1).await?.is_empty();
+    let mut new = 0;
+    for table in Table::ALL {
+        let Some(rows) = TableRows::of(table, &projected, &ids)? else { continue };
+        let parameters = rows.parameters(&lineage);
+        new += transaction.execute(&rows.insert(has_rows), &parameters).await?;
+        if has_rows && let Some(row) = transaction.query(&rows.differing(), &parameters).await?.first() {
+            return Err(conflict(place(row)?));
+        }
+    }
+    if has_rows {
+        check_only(transaction, range, rows).await?;
+    }
+    Ok(new)
 }
 
 /// The rows must lead from `before` to `after`: a wrong link would stay in the chain for ever.
@@ -102,19 +126,23 @@ fn check(before: &ArchiveCursor, rows: &[ArchiveRow], after: &ArchiveCursor) -> 
     }
 }
 
-/// Fails if the link's range holds any rows but these.
-pub(super) async fn check_only(append: &Append<'_>, rows: &[ArchiveRow]) -> Result<(), ArchiveError> {
-    let own: BTreeSet<(u64, u32)> = rows.iter().map(|row| (row.index, row.ordinal)).collect();
-    let stored = stored_places(append, own.len() + 1).await?;
-    if let Some(other) = stored.iter().find(|place| !own.contains(place)) {
-        return Err(conflict(*other));
-    }
-    if stored.len() == own.len() { Ok(()) } else { Err(ArchiveError::content("a row lies in two tables")) }
+/// Fails if the range holds any rows but these, or one of them in two tables.
+pub(super) async fn check_only(
+    transaction: &Transaction<'_>,
+    range: Range,
+    rows: &[ArchiveRow],
+) -> Result<(), ArchiveError> {
+    let mut own: BTreeSet<(u64, u32)> = rows.iter().map(|row| (row.index, row.ordinal)).collect();
+    let stored = stored_places(transaction, range, own.len() + 1).await?;
+    stored.into_iter().find(|place| !own.remove(place)).map_or(Ok(()), |other| Err(conflict(other)))
 }
 
-/// Log index and ordinal of up to `max` rows in the link's range. Before the link is written there are some only in a
-/// database that was altered, or restored in part.
-async fn stored_places(append: &Append<'_>, max: usize) -> Result<Vec<(u64, u32)>, ArchiveError> {
+/// Log index and ordinal of up to `max` rows in the range.
+async fn stored_places(
+    transaction: &Transaction<'_>,
+    (lineage, after, upto): Range,
+    max: usize,
+) -> Result<Vec<(u64, u32)>, ArchiveError> {
     let select = |table: Table| {
         format!(
             "SELECT log_index, ordinal FROM consigner.{} WHERE cluster = $1 AND log_index > $2 AND log_index <= $3",
@@ -122,9 +150,8 @@ async fn stored_places(append: &Append<'_>, max: usize) -> Result<Vec<(u64, u32)
         )
     };
     let sql = format!("{} LIMIT {max}", Table::ALL.map(select).join(" UNION ALL "));
-    let range: [Parameter<'_>; 3] =
-        [(&append.lineage, Type::INT4), (&append.after_index, Type::INT8), (&append.last_index, Type::INT8)];
-    append.transaction.query(&sql, &range).await?.iter().map(place).collect()
+    let range: [Parameter<'_>; 3] = [(&lineage, Type::INT4), (&after, Type::INT8), (&upto, Type::INT8)];
+    transaction.query(&sql, &range).await?.iter().map(place).collect()
 }
 
 fn place(row: &Row) -> Result<(u64, u32), ArchiveError> {
@@ -133,6 +160,7 @@ fn place(row: &Row) -> Result<(u64, u32), ArchiveError> {
 
 fn conflict((index, ordinal): (u64, u32)) -> ArchiveError {
     ErrorKind::Conflict.error(format!(
-        "the archive holds another content at log index {index}, place {ordinal}: it was altered, or is another's"
+        "the archive holds another content at log index {index}, place {ordinal}: it was altered, or is another's; \
+         see `consigner archive verify`"
     ))
 }

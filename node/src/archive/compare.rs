@@ -1,0 +1,36 @@
+//! Compares the database with the rows that this node still has, and inserts the missing ones.
+//!
+//! The head of the chain does not show a row that was altered or deleted after it was written.
+
+use super::batch::read_outbox;
+use super::writer::Writer;
+use consigner_raft::Cluster;
+use consigner_rules::archive::ArchiveCursor;
+use consigner_storage::archive::ArchiveError;
+
+/// The log range `(after, upto]` that is still to be compared.
+pub(super) struct Comparison {
+    pub(super) after: u64,
+    pub(super) upto: u64,
+}
+
+impl Comparison {
+    pub(super) const fn is_done(&self) -> bool {
+        self.after >= self.upto
+    }
+
+    /// Compares one batch with a database whose chain ends at `head`. After a conflict, the next call takes the next
+    /// batch.
+    pub(super) async fn step(&mut self, writer: &mut Writer<'_>, head: &ArchiveCursor) -> Result<(), ArchiveError> {
+        let since = read_outbox(writer.cluster, Cluster::recorded_since).await?;
+        // The chain has no place for rows in a gap, even if this node has them.
+        let gaps = writer.archive.gaps(&writer.lineage).await?;
+        self.after = gaps.iter().map(|gap| gap.upto).fold(self.after.max(since), u64::max);
+        if self.is_done() {
+            return Ok(());
+        }
+        let batch = writer.read(ArchiveCursor { index: self.after, ..*head }, self.upto).await?;
+        self.after = batch.after.index;
+        writer.refill(head, &batch).await
+    }
+}
