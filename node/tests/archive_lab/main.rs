@@ -41,3 +41,10 @@ async fn the_mark_moves_only_after_the_rows_are_committed() {
     let Some(postgres) = Postgres::start(dir.path()) else { return };
     trouble::a_failed_commit_leaves_the_mark_and_a_lost_answer_doubles_nothing(&postgres).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn every_row_is_stored_once_wherever_the_exporter_is_cut_off() {
+    let dir = tempfile::tempdir().unwrap();
+    let Some(postgres) = Postgres::start(dir.path()) else { return };
+    trouble::cut_off_at_random(&postgres, 17).await;
+}

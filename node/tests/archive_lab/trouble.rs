@@ -1,6 +1,7 @@
 //! Database failures (a full disk, a hung query, a failed commit), a second exporter, and a forged batch. Signing
 //! continues even when the outbox is full, and the export resumes by itself once the database works again.
 
+use crate::backfill::one_that_keeps;
 use crate::postgres::{Postgres, WRITER};
 use crate::site::Site;
 use crate::support::until;
@@ -100,6 +101,52 @@ pub async fn a_failed_commit_leaves_the_mark_and_a_lost_answer_doubles_nothing(p
     site.export(1);
     site.archived(1, &[1]).await;
     assert!(site.verified(1).await.gaps.is_empty());
+    assert_eq!(site.targets(), site.newest());
+}
+
+/// In each round, either the server kills the session after some row, after the link or during the commit, or the
+/// exporter is replaced wherever it is, which cuts its connection.
+pub async fn cut_off_at_random(postgres: &Postgres, mut seed: u64) {
+    let mut below = |bound: u64| {
+        seed = seed.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+        (seed >> 33) % bound
+    };
+    let mut site = Site::start(postgres, "cuts", one_that_keeps(), &[], None).await;
+    // A sequence counts on when a transaction is rolled back.
+    site.sql(
+        "CREATE SEQUENCE countdown MINVALUE -100 START 1;
+         GRANT USAGE ON SEQUENCE countdown TO PUBLIC;
+         CREATE FUNCTION cut() RETURNS trigger LANGUAGE plpgsql AS $$ BEGIN
+             IF nextval('public.countdown') = 0 THEN PERFORM pg_terminate_backend(pg_backend_pid()); END IF;
+             RETURN NULL;
+         END $$;
+         CREATE TRIGGER cut AFTER INSERT ON consigner.signed_attestations FOR EACH ROW EXECUTE FUNCTION cut();
+         CREATE TRIGGER cut AFTER INSERT ON consigner.batches FOR EACH ROW EXECUTE FUNCTION cut();
+         CREATE CONSTRAINT TRIGGER cut_commit AFTER INSERT ON consigner.batches INITIALLY DEFERRED
+         FOR EACH ROW EXECUTE FUNCTION cut()",
+    );
+    site.export(1);
+    for _ in 0..16 {
+        let count = 1 + below(8);
+        if below(3) == 0 {
+            site.sql(&format!("SELECT setval('countdown', -{count})"));
+            site.attest(1, count).await;
+            site.later("the cut", || site.sql("SELECT last_value >= 0 FROM countdown") == "t").await;
+            site.archived(1, &[1]).await;
+        } else {
+            site.attest(1, count).await;
+            site.export(1);
+        }
+    }
+    site.archived(1, &[1]).await;
+
+    assert!(site.verified(1).await.gaps.is_empty());
+    let recorded = site.cluster(1).recorded_after(0, 1_000).unwrap().into_iter();
+    let rows: Vec<_> =
+        recorded.flat_map(|entry| archive_rows(entry.index, entry.proposed_at_ms, entry.changes)).collect();
+    let mut archive = site.connect(WRITER).await;
+    let lineages = archive.lineages().await.unwrap();
+    assert_eq!(archive.rows_after(&lineages[0], 0, u64::MAX, 10_000).await.unwrap(), rows);
     assert_eq!(site.targets(), site.newest());
 }
 
