@@ -21,8 +21,8 @@ impl Database {
     pub(super) async fn open(options: &ArchiveDb, only: Option<ClusterId>) -> Result<Self> {
         let mut archive = options.connect().await?;
         archive.check_schema().await?;
-        let mut lineages = archive.lineages().await?;
-        lineages.retain(|lineage| only.is_none_or(|only| lineage.cluster_id == only));
+        let mut lineages = archive.clusters().await?;
+        lineages.retain(|cluster| only.is_none_or(|only| cluster.cluster_id == only));
         match only {
             _ if !lineages.is_empty() => Ok(Self { archive, lineages }),
             Some(cluster) => bail!("the archive holds nothing of cluster {cluster}"),
@@ -34,16 +34,16 @@ impl Database {
 /// Passes every row of a cluster to `take`, in log order, and returns its gaps.
 pub(super) async fn read_rows(
     archive: &mut Archive,
-    lineage: &ArchivedCluster,
+    cluster: &ArchivedCluster,
     mut take: impl FnMut(ArchiveRow) -> Result<()>,
 ) -> Result<Vec<Gap>> {
-    let Some(head) = archive.head(lineage).await? else { return Ok(Vec::new()) };
+    let Some(head) = archive.head(cluster).await? else { return Ok(Vec::new()) };
     let mut progress = Progress::new("read", "rows", head.rows);
     let mut after = 0;
     let mut done = 0;
     loop {
-        let rows = archive.rows_after(lineage, after, head.index, PAGE_ROWS).await?;
-        let Some(last) = rows.last() else { return Ok(archive.gaps(lineage).await?) };
+        let rows = archive.rows_after(cluster, after, head.index, PAGE_ROWS).await?;
+        let Some(last) = rows.last() else { return Ok(archive.gaps(cluster).await?) };
         after = last.index;
         done += rows.len() as u64;
         rows.into_iter().try_for_each(&mut take)?;

@@ -86,14 +86,14 @@ async fn supervise(exporter: Exporter) {
 /// Runs on every node, leader or not.
 async fn measure_lag(status: Arc<SharedStatus>, cluster: Cluster) {
     loop {
-        let mark = cluster.archive_cursor().map_or(0, |mark| mark.index);
-        if let Ok(oldest) = read_outbox(&cluster, move |cluster| cluster.recorded_after(mark, 1)).await {
+        let cursor = cluster.archive_cursor().map_or(0, |cursor| cursor.index);
+        if let Ok(oldest) = read_outbox(&cluster, move |cluster| cluster.recorded_after(cursor, 1)).await {
             let (entries, seconds) = oldest.first().map_or((0, 0), |oldest| {
                 // The outbox's count is up to a second old: it may include archived rows, or miss this one.
-                let behind = cluster.applied_index().saturating_sub(mark);
+                let behind = cluster.applied_index().saturating_sub(cursor);
                 (cluster.outbox_status().rows.clamp(1, behind.max(1)), waited(now_ms(), oldest.proposed_at_ms))
             });
-            status.lag(mark, entries, seconds);
+            status.lag(cursor, entries, seconds);
         }
         tokio::time::sleep(LAG_INTERVAL).await;
     }
@@ -109,8 +109,8 @@ impl DatabaseArchive {
     async fn connect(&self) -> Result<(Archive, Vec<ArchivedCluster>), ArchiveError> {
         let mut archive = self.reader.connect().await?;
         archive.check_schema().await?;
-        let lineages = archive.lineages().await?;
-        Ok((archive, lineages))
+        let clusters = archive.clusters().await?;
+        Ok((archive, clusters))
     }
 
     /// Connects, and fails unless the database holds everything up to this cluster's cursor.
@@ -119,30 +119,30 @@ impl DatabaseArchive {
         let cluster_id =
             cluster_id.ok_or_else(|| ArchiveAccessError::Refused("the cluster is not initialised yet".to_owned()))?;
         // Read before the head, or a cursor that moves meanwhile would make the database look behind.
-        let mark = self.cluster.archive_cursor();
-        let (mut archive, lineages) = self.connect().await.map_err(away)?;
-        let lineage = lineages.into_iter().find(|lineage| lineage.cluster_id == cluster_id);
-        let lineage =
-            lineage.ok_or_else(|| ArchiveAccessError::Away("the database holds nothing of this cluster".to_owned()))?;
-        if let Some(mark) = mark {
-            let head = archive.head(&lineage).await.map_err(away)?;
-            holds(&mark, head.as_ref()).map_err(ArchiveAccessError::Away)?;
+        let cursor = self.cluster.archive_cursor();
+        let (mut archive, clusters) = self.connect().await.map_err(away)?;
+        let archived = clusters.into_iter().find(|archived| archived.cluster_id == cluster_id);
+        let archived = archived
+            .ok_or_else(|| ArchiveAccessError::Away("the database holds nothing of this cluster".to_owned()))?;
+        if let Some(cursor) = cursor {
+            let head = archive.head(&archived).await.map_err(away)?;
+            holds(&cursor, head.as_ref()).map_err(ArchiveAccessError::Away)?;
         }
-        Ok((archive, lineage))
+        Ok((archive, archived))
     }
 }
 
 /// Whether a database with this head can hold everything up to the cursor.
-fn holds(mark: &ArchiveCursor, head: Option<&ArchiveCursor>) -> Result<(), String> {
+fn holds(cursor: &ArchiveCursor, head: Option<&ArchiveCursor>) -> Result<(), String> {
     let index = head.map_or(0, |head| head.index);
-    if index < mark.index {
+    if index < cursor.index {
         return Err(format!(
             "the database holds rows up to log index {index} only, and had confirmed them up to {}; see `consigner archive \
              status`",
-            mark.index
+            cursor.index
         ));
     }
-    let is_other = head.is_some_and(|head| head.index == mark.index && head.chain != mark.chain);
+    let is_other = head.is_some_and(|head| head.index == cursor.index && head.chain != cursor.chain);
     if is_other { Err("the database holds another content than was written to it".to_owned()) } else { Ok(()) }
 }
 
@@ -163,11 +163,11 @@ impl ArchiveAccess for DatabaseArchive {
 
     fn recorded(&self, mut after: u64, upto: u64, rows: usize) -> ArchiveCall<'_, Vec<Recorded>> {
         Box::pin(async move {
-            let (mut archive, lineage) = self.connect_complete().await?;
+            let (mut archive, archived) = self.connect_complete().await?;
             let mut entries = Vec::new();
             let mut read = 0;
             while read < rows && after < upto {
-                let found = archive.rows_after(&lineage, after, upto, READ_ROWS).await.map_err(away)?;
+                let found = archive.rows_after(&archived, after, upto, READ_ROWS).await.map_err(away)?;
                 let Some(last) = found.last() else { break };
                 after = last.index;
                 read += found.len();
@@ -179,17 +179,17 @@ impl ArchiveAccess for DatabaseArchive {
 
     fn complete_after(&self) -> ArchiveCall<'_, u64> {
         Box::pin(async {
-            let (mut archive, lineage) = self.connect_complete().await?;
-            let gaps = archive.gaps(&lineage).await.map_err(away)?;
+            let (mut archive, archived) = self.connect_complete().await?;
+            let gaps = archive.gaps(&archived).await.map_err(away)?;
             Ok(gaps.iter().map(|gap| gap.upto).max().unwrap_or(0))
         })
     }
 
     fn signed_at_most<'a>(&'a self, keys: &'a [PublicKey]) -> ArchiveCall<'a, Vec<HistoryImport>> {
         Box::pin(async {
-            let (mut archive, lineages) = self.connect().await.map_err(away)?;
+            let (mut archive, clusters) = self.connect().await.map_err(away)?;
             if let Some(own) = self.cluster.read(|state| Some(state.identity()?.genesis_validators_root)) {
-                check_network(&lineages, own).map_err(away)?;
+                check_network(&clusters, own).map_err(away)?;
             }
             archive.maxima_of(keys).await.map_err(away)
         })
@@ -229,13 +229,13 @@ mod tests {
 
     #[test]
     fn a_database_that_lost_rows_is_not_read_as_if_it_had_them() {
-        let mark = ArchiveCursor { index: 100, rows: 7, ..ArchiveCursor::begin(&ClusterId([1; 16])) };
-        let at = |index| ArchiveCursor { index, ..mark };
+        let cursor = ArchiveCursor { index: 100, rows: 7, ..ArchiveCursor::begin(&ClusterId([1; 16])) };
+        let at = |index| ArchiveCursor { index, ..cursor };
         let other = ArchiveCursor { index: 100, rows: 7, ..ArchiveCursor::begin(&ClusterId([2; 16])) };
-        assert_eq!(holds(&mark, Some(&at(100))), Ok(()));
-        assert_eq!(holds(&mark, Some(&at(101))), Ok(()), "the mark follows");
-        assert!(holds(&mark, Some(&at(99))).unwrap_err().contains("up to log index 99 only"));
-        assert!(holds(&mark, None).is_err());
-        assert!(holds(&mark, Some(&other)).unwrap_err().contains("another content"));
+        assert_eq!(holds(&cursor, Some(&at(100))), Ok(()));
+        assert_eq!(holds(&cursor, Some(&at(101))), Ok(()), "the cursor follows");
+        assert!(holds(&cursor, Some(&at(99))).unwrap_err().contains("up to log index 99 only"));
+        assert!(holds(&cursor, None).is_err());
+        assert!(holds(&cursor, Some(&other)).unwrap_err().contains("another content"));
     }
 }

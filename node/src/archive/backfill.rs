@@ -25,44 +25,44 @@ pub(super) async fn backfill(
     accept_gap: Option<bool>,
 ) -> Result<(ArchiveCursor, BackfillReport), ArchiveError> {
     let cluster = writer.cluster;
-    let head = writer.archive.head(&writer.lineage).await?;
+    let head = writer.archive.head(&writer.archived).await?;
     writer.check_successor().await?;
-    let gaps = writer.archive.gaps(&writer.lineage).await?;
+    let gaps = writer.archive.gaps(&writer.archived).await?;
     let mut report = BackfillReport { before: head.as_ref().map(CursorView::from), ..BackfillReport::default() };
     writer.status.lock().head.clone_from(&report.before);
     writer.status.lock().gaps = gaps.iter().map(|gap| (gap.after, gap.upto)).collect();
-    let begin = ArchiveCursor::begin(&writer.lineage.cluster_id);
-    let mark = cluster.archive_cursor().unwrap_or(begin);
+    let begin = ArchiveCursor::begin(&writer.archived.cluster_id);
+    let cursor = cluster.archive_cursor().unwrap_or(begin);
     let head = head.unwrap_or(begin);
 
     let mut at = head;
-    if head != mark || accept_gap.is_some() {
+    if head != cursor || accept_gap.is_some() {
         check_not_ahead(&head, cluster.applied_index())?;
-        let plan = plan_recovery(writer, &head, &mark, &gaps, accept_gap == Some(true)).await?;
+        let plan = plan_recovery(writer, &head, &cursor, &gaps, accept_gap == Some(true)).await?;
         report.unheard = plan.answers.unheard();
-        let after = head.index.min(mark.index).saturating_sub(COMPARED_ENTRIES);
+        let after = head.index.min(cursor.index).saturating_sub(COMPARED_ENTRIES);
         let mut newest = Comparison { after, upto: head.index };
         while !newest.is_done() {
             newest.step(writer, &head).await?;
         }
-        if head.index < mark.index {
+        if head.index < cursor.index {
             tracing::warn!(
                 head = head.index,
-                mark = mark.index,
+                cursor = cursor.index,
                 "the archive's database lost records that it had confirmed; they are written again"
             );
-            at = recover(writer, head, plan, &mark, &mut report).await?;
+            at = recover(writer, head, plan, &cursor, &mut report).await?;
         }
     }
     // Rows that are not archived yet become a gap only if every member answered, whatever an operator accepts.
     if let Some(upto) = hole_end(cluster, at.index).await? {
         let plan = RecoveryPlan::make(cluster, at, upto).await;
         if !plan.is_uncertain() {
-            at = recover(writer, at, plan, &mark, &mut report).await?;
+            at = recover(writer, at, plan, &cursor, &mut report).await?;
         }
     }
-    if at != mark {
-        if at.index <= mark.index {
+    if at != cursor {
+        if at.index <= cursor.index {
             // The cursor only moves forward. The entry that set it comes after it, so there is always one more to
             // write.
             let batch = writer.read(at, cluster.applied_index()).await?;
@@ -70,10 +70,10 @@ pub(super) async fn backfill(
             report.rows += batch.rows.len() as u64;
             at = batch.after;
         }
-        writer.advance(&mark, at).await?;
+        writer.advance(&cursor, at).await?;
     }
-    if head.index < mark.index {
-        writer.status.backfilled(head.index, mark.index, report.rows);
+    if head.index < cursor.index {
+        writer.status.backfilled(head.index, cursor.index, report.rows);
     }
     report.after = (at.index > 0).then(|| CursorView::from(&at));
     Ok((at, report))
@@ -83,14 +83,14 @@ pub(super) async fn backfill(
 async fn plan_recovery(
     writer: &Writer<'_>,
     head: &ArchiveCursor,
-    mark: &ArchiveCursor,
+    cursor: &ArchiveCursor,
     gaps: &[Gap],
     accept_gap: bool,
 ) -> Result<RecoveryPlan, ArchiveError> {
-    let is_ahead = head.index > mark.index;
-    let from = if is_ahead { mark } else { head };
-    let plan = RecoveryPlan::make(writer.cluster, *from, head.index.max(mark.index)).await;
-    match check_plan(head, mark, &plan, gaps, accept_gap) {
+    let is_ahead = head.index > cursor.index;
+    let from = if is_ahead { cursor } else { head };
+    let plan = RecoveryPlan::make(writer.cluster, *from, head.index.max(cursor.index)).await;
+    match check_plan(head, cursor, &plan, gaps, accept_gap) {
         Err(error) if error.kind == ErrorKind::Conflict => {
             let chain = if is_ahead { head } else { &plan.reached };
             if is_own_chain(writer, chain).await { Ok(plan) } else { Err(error) }
@@ -101,27 +101,27 @@ async fn plan_recovery(
 
 fn check_plan(
     head: &ArchiveCursor,
-    mark: &ArchiveCursor,
+    cursor: &ArchiveCursor,
     plan: &RecoveryPlan,
     gaps: &[Gap],
     accept_gap: bool,
 ) -> Result<(), ArchiveError> {
     if plan.is_uncertain() && !accept_gap {
         // A gap is permanent, and waiting only costs lag.
-        return Err(waits_for_members(head, mark, plan));
+        return Err(waits_for_members(head, cursor, plan));
     }
-    let is_ahead = head.index > mark.index;
-    let expected = if is_ahead { head } else { mark };
+    let is_ahead = head.index > cursor.index;
+    let expected = if is_ahead { head } else { cursor };
     // No chain can be compared across rows that nobody has.
     if plan.reached == *expected || !plan.lost.is_empty() {
         return Ok(());
     }
     // An earlier backfill wrote a gap and died before it moved the cursor.
-    if gaps.iter().any(|gap| gap.reason.ends_with(&agreed_on(mark))) {
+    if gaps.iter().any(|gap| gap.reason.ends_with(&agreed_on(cursor))) {
         return Ok(());
     }
     // A backup from before a gap has more rows than the cursor counts, but so may a forged one.
-    let has_more_rows = !is_ahead && plan.reached.rows > mark.rows;
+    let has_more_rows = !is_ahead && plan.reached.rows > cursor.rows;
     if has_more_rows && accept_gap { Ok(()) } else { Err(forked(expected, plan, has_more_rows)) }
 }
 
@@ -143,14 +143,14 @@ async fn recover(
     writer: &mut Writer<'_>,
     mut at: ArchiveCursor,
     mut plan: RecoveryPlan,
-    mark: &ArchiveCursor,
+    cursor: &ArchiveCursor,
     report: &mut BackfillReport,
 ) -> Result<ArchiveCursor, ArchiveError> {
     for &(after, upto) in &plan.lost {
         let before = copy_rows(writer, at, after, &mut plan.answers, report).await?;
         at = before;
         at.skip(upto);
-        let reason = format!("neither the database nor a member that answered had it {}", agreed_on(mark));
+        let reason = format!("neither the database nor a member that answered had it {}", agreed_on(cursor));
         report.baseline = writer.write_gap(&before, &at, &reason).await?;
         report.gaps.push((after, upto));
     }
@@ -207,8 +207,8 @@ async fn hole_end(cluster: &Cluster, after: u64) -> Result<Option<u64>, ArchiveE
 
 /// The suffix of every gap's reason; it distinguishes an interrupted backfill from foreign content. Stored in the
 /// database.
-fn agreed_on(mark: &ArchiveCursor) -> String {
-    format!("when the cluster had agreed on log index {} with chain {}", mark.index, mark.chain)
+fn agreed_on(cursor: &ArchiveCursor) -> String {
+    format!("when the cluster had agreed on log index {} with chain {}", cursor.index, cursor.chain)
 }
 
 fn check_not_ahead(head: &ArchiveCursor, applied: u64) -> Result<(), ArchiveError> {
@@ -222,15 +222,15 @@ fn check_not_ahead(head: &ArchiveCursor, applied: u64) -> Result<(), ArchiveErro
     )))
 }
 
-fn waits_for_members(head: &ArchiveCursor, mark: &ArchiveCursor, plan: &RecoveryPlan) -> ArchiveError {
+fn waits_for_members(head: &ArchiveCursor, cursor: &ArchiveCursor, plan: &RecoveryPlan) -> ArchiveError {
     let lost: Vec<String> = plan.lost.iter().map(|(after, upto)| format!("({after}, {upto}]")).collect();
     let unheard = plan.unheard.iter().map(|(node, why)| format!("; node {node} may have some: {why}"));
     ErrorKind::Behind.error(format!(
-        "the archive is at log index {}, the cluster's mark at {}, and no member that answers has the records of the log \
+        "the archive is at log index {}, the cluster's cursor at {}, and no member that answers has the records of the log \
          indexes {}{}; the export goes on when all members answer, or at once and with a gap after `consigner archive \
          backfill --accept-gap`",
         head.index,
-        mark.index,
+        cursor.index,
         lost.join(", "),
         unheard.collect::<String>()
     ))
@@ -265,39 +265,39 @@ mod tests {
     #[test]
     fn a_gap_waits_until_every_member_has_answered() {
         let head = at(40, 4, 1);
-        let mark = at(100, 10, 2);
+        let cursor = at(100, 10, 2);
         let mut partly = RecoveryPlan { lost: vec![(40, 60)], ..RecoveryPlan::new(at(100, 8, 3)) };
-        assert_eq!(check_plan(&head, &mark, &partly, &[], false), Ok(()));
+        assert_eq!(check_plan(&head, &cursor, &partly, &[], false), Ok(()));
         partly.unheard.insert(3, "connection refused".to_owned());
-        let error = check_plan(&head, &mark, &partly, &[], false).unwrap_err();
+        let error = check_plan(&head, &cursor, &partly, &[], false).unwrap_err();
         assert_eq!(error.class(), "behind");
         assert!(error.message.contains("(40, 60]; node 3 may have some: connection refused"), "{error}");
-        assert_eq!(check_plan(&head, &mark, &partly, &[], true), Ok(()));
-        let whole = RecoveryPlan { unheard: partly.unheard, ..RecoveryPlan::new(mark) };
-        assert_eq!(check_plan(&head, &mark, &whole, &[], false), Ok(()), "the others have everything");
+        assert_eq!(check_plan(&head, &cursor, &partly, &[], true), Ok(()));
+        let whole = RecoveryPlan { unheard: partly.unheard, ..RecoveryPlan::new(cursor) };
+        assert_eq!(check_plan(&head, &cursor, &whole, &[], false), Ok(()), "the others have everything");
     }
 
     #[test]
     fn another_chain_is_a_conflict_unless_a_gap_explains_it() {
-        let mark = at(100, 10, 2);
-        let gap = |mark| {
-            let reason = format!("lost {}", agreed_on(&mark));
+        let cursor = at(100, 10, 2);
+        let gap = |cursor| {
+            let reason = format!("lost {}", agreed_on(&cursor));
             [Gap { after: 0, upto: 20, reason, node: 1, written_at_ms: 0, baseline: 1 }]
         };
         for (head, reached) in
             [(at(40, 4, 1), at(100, 10, 3)), (at(100, 10, 3), at(100, 10, 3)), (at(120, 12, 4), at(120, 12, 5))]
         {
             let check = |gaps: &[Gap], accept_gap| {
-                check_plan(&head, &mark, &RecoveryPlan::new(reached), gaps, accept_gap).map_err(|error| error.class())
+                check_plan(&head, &cursor, &RecoveryPlan::new(reached), gaps, accept_gap).map_err(|error| error.class())
             };
             assert_eq!(check(&[], true), Err("conflict"), "{head:?}");
             assert_eq!(check(&gap(at(30, 3, 9)), false), Err("conflict"), "an old gap");
-            assert_eq!(check(&gap(mark), false), Ok(()));
+            assert_eq!(check(&gap(cursor), false), Ok(()));
         }
         let head = at(40, 9, 1);
         let more_rows = RecoveryPlan::new(at(100, 15, 3));
-        assert!(check_plan(&head, &mark, &more_rows, &[], false).unwrap_err().message.contains("--accept-gap"));
-        assert_eq!(check_plan(&head, &mark, &more_rows, &[], true), Ok(()));
+        assert!(check_plan(&head, &cursor, &more_rows, &[], false).unwrap_err().message.contains("--accept-gap"));
+        assert_eq!(check_plan(&head, &cursor, &more_rows, &[], true), Ok(()));
     }
 
     #[test]

@@ -188,7 +188,7 @@ mod tests {
         assert_eq!(closed(&[120], Some(END), 150, true), Some(150), "up to a hole that is known");
         assert_eq!(closed(&[120], Some(END), 150, false), Some(120), "full: what follows comes next");
         // A hole that is known, and another one below it that is not.
-        assert_eq!(closed(&[], None, 500, true), None, "right behind the mark");
+        assert_eq!(closed(&[], None, 500, true), None, "right behind the cursor");
         assert_eq!(closed(&[301, 400], None, 500, true), None);
         assert_eq!(closed(&[120, 301], Some(130), 500, true), None, "among the rows");
         assert_eq!(closed(&[120], Some(130), 500, true), Some(130), "as far as nothing is missing");

@@ -24,7 +24,7 @@ impl Comparison {
     pub(super) async fn step(&mut self, writer: &mut Writer<'_>, head: &ArchiveCursor) -> Result<(), ArchiveError> {
         let since = read_outbox(writer.cluster, Cluster::recorded_since).await?;
         // The chain has no place for rows in a gap, even if this node has them.
-        let gaps = writer.archive.gaps(&writer.lineage).await?;
+        let gaps = writer.archive.gaps(&writer.archived).await?;
         self.after = gaps.iter().map(|gap| gap.upto).fold(self.after.max(since), u64::max);
         if self.is_done() {
             return Ok(());

@@ -70,21 +70,21 @@ impl Exporter {
     /// Exports until something fails, this node stops leading, or a backfill or a new comparison is due.
     async fn export(&mut self, failures: &mut u32) -> Result<(), ArchiveError> {
         let mut writer = Writer::connect(&self.database, &self.cluster, &self.status, &mut self.batch_size).await?;
-        let (mut mark, _) = backfill(&mut writer, None).await?;
+        let (mut cursor, _) = backfill(&mut writer, None).await?;
         let connected = Instant::now();
-        let mut older = Comparison { after: 0, upto: mark.index };
+        let mut older = Comparison { after: 0, upto: cursor.index };
         let mut is_first = true;
         while leads(&self.cluster) && self.requests.is_empty() {
             writer.check_successor().await?;
             writer.check_standbys().await?;
-            let batch = writer.read(mark, u64::MAX).await?;
-            if batch.after == mark {
+            let batch = writer.read(cursor, u64::MAX).await?;
+            if batch.after == cursor {
                 // Behind a pooler the connection survives a failover, and without a write nothing would notice lost rows.
-                writer.archive.check_head(&writer.lineage, &mark).await?;
+                writer.archive.check_head(&writer.archived, &cursor).await?;
             } else {
                 writer.write(&batch).await?;
-                writer.advance(&mark, batch.after).await?;
-                mark = batch.after;
+                writer.advance(&cursor, batch.after).await?;
+                cursor = batch.after;
             }
             if std::mem::take(&mut is_first) {
                 self.status.exporting();
@@ -94,7 +94,7 @@ impl Exporter {
                 continue;
             }
             if !older.is_done() {
-                match older.step(&mut writer, &mark).await {
+                match older.step(&mut writer, &cursor).await {
                     Err(error) if error.kind == ErrorKind::Conflict => self.status.altered(error),
                     // The rows were purged meanwhile.
                     Err(error) if error.kind == ErrorKind::Hole => {}

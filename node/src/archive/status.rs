@@ -10,7 +10,7 @@ use std::time::Duration;
 
 const LAG_ENTRIES: &str = "consigner_archive_lag_entries";
 const LAG_SECONDS: &str = "consigner_archive_lag_seconds";
-const MARK_INDEX: &str = "consigner_archive_mark_index";
+const CURSOR_INDEX: &str = "consigner_archive_mark_index";
 const ROWS: &str = "consigner_archive_rows_total";
 const BATCH_ROWS: &str = "consigner_archive_batch_rows";
 const WRITE_SECONDS: &str = "consigner_archive_write_seconds";
@@ -25,7 +25,7 @@ const FOLLOWS: &str = "another node leads, and exports";
 fn describe() {
     describe_gauge!(LAG_ENTRIES, "Entries of the log that wait for the archive");
     describe_gauge!(LAG_SECONDS, "How long the oldest of them has waited");
-    describe_gauge!(MARK_INDEX, "Log index up to which the cluster has agreed that everything is archived");
+    describe_gauge!(CURSOR_INDEX, "Log index up to which the cluster has agreed that everything is archived");
     describe_counter!(ROWS, "Rows that this node wrote to the archive");
     describe_histogram!(BATCH_ROWS, "Rows per batch");
     describe_histogram!(WRITE_SECONDS, "Time to write a batch");
@@ -109,11 +109,11 @@ impl SharedStatus {
         status.head = Some(CursorView::from(head));
     }
 
-    /// A database that had fallen back from `mark` to `head` is up to date again. This stays visible as a past failure.
-    pub(super) fn backfilled(&self, head: u64, mark: u64, rows: u64) {
+    /// A database that had fallen back from `cursor` to `head` is up to date again. This stays visible as a past failure.
+    pub(super) fn backfilled(&self, head: u64, cursor: u64, rows: u64) {
         counter!(BACKFILLED).increment(rows);
         let reason =
-            format!("the database had fallen back from log index {mark} to {head}; {rows} rows were written again");
+            format!("the database had fallen back from log index {cursor} to {head}; {rows} rows were written again");
         tracing::info!(reason, "the archive takes records again");
         let mut status = self.lock();
         enter(&mut status, ExporterState::Exporting, None);
@@ -148,8 +148,8 @@ impl SharedStatus {
     }
 
     #[expect(clippy::cast_precision_loss, reason = "gauges are floating point")]
-    pub(super) fn lag(&self, mark: u64, entries: u64, seconds: u64) {
-        gauge!(MARK_INDEX).set(mark as f64);
+    pub(super) fn lag(&self, cursor: u64, entries: u64, seconds: u64) {
+        gauge!(CURSOR_INDEX).set(cursor as f64);
         gauge!(LAG_ENTRIES).set(entries as f64);
         gauge!(LAG_SECONDS).set(seconds as f64);
         let mut status = self.lock();

@@ -23,7 +23,7 @@ pub(super) struct Writer<'a> {
     pub(super) status: &'a SharedStatus,
     pub(super) batch_size: &'a mut BatchSize,
     pub(super) archive: Archive,
-    pub(super) lineage: ArchivedCluster,
+    pub(super) archived: ArchivedCluster,
     deadline: Duration,
     standbys_counted: Option<Instant>,
 }
@@ -42,13 +42,13 @@ impl<'a> Writer<'a> {
         check_rules(cluster).await?;
         let mut archive = database.connect_to_primary().await?;
         archive.ensure_schema().await?;
-        let lineage = enter(&mut archive, cluster, &identity).await?;
-        Ok(Self { cluster, status, batch_size, archive, lineage, deadline: database.deadline, standbys_counted: None })
+        let archived = enter(&mut archive, cluster, &identity).await?;
+        Ok(Self { cluster, status, batch_size, archive, archived, deadline: database.deadline, standbys_counted: None })
     }
 
     /// Fails if a newer cluster writes here. It can start at any time, so this runs before every batch.
     pub(super) async fn check_successor(&mut self) -> Result<(), ArchiveError> {
-        let newer = self.archive.successor(&self.lineage, SUCCESSOR_SILENT).await?;
+        let newer = self.archive.successor(&self.archived, SUCCESSOR_SILENT).await?;
         newer.map_or(Ok(()), |newer| Err(superseded(&newer)))
     }
 
@@ -74,7 +74,7 @@ impl<'a> Writer<'a> {
     pub(super) async fn write(&mut self, batch: &Batch) -> Result<(), ArchiveError> {
         let begun = Instant::now();
         let Batch { before, rows, after, .. } = batch;
-        let written = self.archive.write(&self.lineage, before, rows, after, self.cluster.node_id()).await;
+        let written = self.archive.write(&self.archived, before, rows, after, self.cluster.node_id()).await;
         written.inspect_err(|error| self.shrink_if_late(error, batch))?;
         self.batch_size.took(rows.len(), begun.elapsed(), self.deadline);
         self.status.wrote(rows.len(), begun.elapsed(), after);
@@ -84,7 +84,7 @@ impl<'a> Writer<'a> {
     /// Inserts the rows of a batch that the database has lost from the middle of the chain that ends at `head`.
     pub(super) async fn refill(&mut self, head: &ArchiveCursor, batch: &Batch) -> Result<(), ArchiveError> {
         let range = (batch.before.index, batch.after.index);
-        let refilled = self.archive.refill(&self.lineage, head, range, &batch.rows).await;
+        let refilled = self.archive.refill(&self.archived, head, range, &batch.rows).await;
         let rows = refilled.inspect_err(|error| self.shrink_if_late(error, batch))?;
         if rows > 0 {
             self.status.refilled(range, rows);
@@ -106,7 +106,7 @@ impl<'a> Writer<'a> {
         reason: &str,
     ) -> Result<u64, ArchiveError> {
         let baseline: Vec<_> = self.cluster.read(|state| state.histories().collect());
-        self.archive.write_gap(&self.lineage, before, after, &baseline, reason, self.cluster.node_id()).await?;
+        self.archive.write_gap(&self.archived, before, after, &baseline, reason, self.cluster.node_id()).await?;
         self.status.wrote_gap(before.index, after);
         Ok(baseline.len() as u64)
     }
@@ -140,8 +140,8 @@ async fn enter(
 
 /// Moving the cursor needs newer rules than a cluster starts with.
 async fn check_rules(cluster: &Cluster) -> Result<(), ArchiveError> {
-    let mark = ArchiveCursor::begin(&cluster.cluster_id());
-    let needed = Command::AdvanceArchive { after: 0, mark }.rules_needed();
+    let cursor = ArchiveCursor::begin(&cluster.cluster_id());
+    let needed = Command::AdvanceArchive { after: 0, mark: cursor }.rules_needed();
     let current = cluster.read(|state| state.rules_version());
     if current >= needed {
         return Ok(());

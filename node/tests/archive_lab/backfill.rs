@@ -39,8 +39,8 @@ pub async fn what_a_single_member_still_has_comes_back(postgres: &Postgres) {
     site.attest(1, 20).await;
     site.archived(1, &[1, 2]).await;
     site.lab.cluster(3).barrier(DEADLINE).await.unwrap();
-    let mark = site.cluster(1).archive_cursor().unwrap();
-    let rows = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), mark.index);
+    let cursor = site.cluster(1).archive_cursor().unwrap();
+    let rows = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), cursor.index);
 
     // Node 3 is down, so it is unknown who has the rows, and nothing is written.
     site.lab.stop(3).await;
@@ -49,7 +49,7 @@ pub async fn what_a_single_member_still_has_comes_back(postgres: &Postgres) {
     let reason = site.troubled(1, "behind").await.reason;
     assert!(reason.contains("node 3 may have some"), "{reason}");
     let refused = site.backfill(1, false).await.unwrap_err();
-    assert!(refused.contains(&format!("(0, {}]", mark.index)) && refused.contains("--accept-gap"), "{refused}");
+    assert!(refused.contains(&format!("(0, {}]", cursor.index)) && refused.contains("--accept-gap"), "{refused}");
     assert_eq!(site.sql("SELECT count(*) FROM consigner.batches"), "0");
 
     site.lab.start(3).await;
@@ -64,23 +64,23 @@ pub async fn what_a_single_member_still_has_comes_back(postgres: &Postgres) {
 /// An operator does not wait for the member that has the rows; later they turn up after all.
 async fn a_gap_by_order_is_closed_by_order(site: &mut Site<'_>) {
     site.lab.stop(3).await;
-    let mark = site.cluster(1).archive_cursor().unwrap();
+    let cursor = site.cluster(1).archive_cursor().unwrap();
     site.lose();
     let done = site.backfill(1, true).await.unwrap();
-    assert_eq!((done.gaps.as_slice(), done.baseline), (&[(0, mark.index)][..], 1), "{done:?}");
+    assert_eq!((done.gaps.as_slice(), done.baseline), (&[(0, cursor.index)][..], 1), "{done:?}");
     assert!(done.unheard.contains_key(&3), "{done:?}");
     site.attest(1, 1).await;
     site.archived(1, &[1, 2]).await;
-    assert_eq!(site.exporters[&1].archive.status().gaps, [(0, mark.index)]);
+    assert_eq!(site.exporters[&1].archive.status().gaps, [(0, cursor.index)]);
 
     site.lab.start(3).await;
     site.lab.cluster(3).barrier(DEADLINE).await.unwrap();
-    let mark = site.cluster(1).archive_cursor().unwrap();
+    let cursor = site.cluster(1).archive_cursor().unwrap();
     site.lose();
     assert!(site.troubled(1, "conflict").await.reason.contains("has the rows of an earlier gap"));
     let done = site.backfill(1, true).await.unwrap();
-    let rows = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), mark.index);
-    assert_eq!(done.given, [RecoveredRange { nodes: vec![3], after: 0, upto: mark.index, rows }]);
+    let rows = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), cursor.index);
+    assert_eq!(done.given, [RecoveredRange { nodes: vec![3], after: 0, upto: cursor.index, rows }]);
     site.archived(1, &[1, 2]).await;
     assert!(site.verified(1).await.gaps.is_empty());
     assert_eq!(site.targets(), site.newest());
@@ -238,9 +238,9 @@ pub async fn a_backfill_that_was_cut_off_is_gone_on_with(postgres: &Postgres) {
     site.lab.outboxes = two_and_one(Retention::default());
     site.lab.start(3).await;
     site.lab.cluster(3).barrier(DEADLINE).await.unwrap();
-    let (begin, mark) = (site.cluster(3).recorded_since().unwrap(), site.cluster(1).archive_cursor().unwrap());
-    let kept = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), mark.index);
-    assert!(begin > 0 && begin < mark.index && kept > 0, "{begin} {mark:?} {kept}");
+    let (begin, cursor) = (site.cluster(3).recorded_since().unwrap(), site.cluster(1).archive_cursor().unwrap());
+    let kept = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), cursor.index);
+    assert!(begin > 0 && begin < cursor.index && kept > 0, "{begin} {cursor:?} {kept}");
 
     // The gap is written; then the first rows hang in the database, and the node stops.
     site.sql(

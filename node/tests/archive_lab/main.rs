@@ -32,14 +32,14 @@ async fn the_exporter_beside_a_real_database() {
     backfill::rows_that_retention_removed_before_the_first_export_become_a_gap(&postgres).await;
     backfill::a_hole_in_the_leaders_outbox_waits_for_every_member(&postgres).await;
     trouble::two_exporters_at_once_write_each_row_once(&postgres).await;
-    trouble::the_mark_does_not_follow_a_forged_batch(&postgres).await;
+    trouble::the_cursor_does_not_follow_a_forged_batch(&postgres).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_mark_moves_only_after_the_rows_are_committed() {
     let dir = tempfile::tempdir().unwrap();
     let Some(postgres) = Postgres::start(dir.path()) else { return };
-    trouble::a_failed_commit_leaves_the_mark_and_a_lost_answer_doubles_nothing(&postgres).await;
+    trouble::a_failed_commit_leaves_the_cursor_and_a_lost_answer_doubles_nothing(&postgres).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

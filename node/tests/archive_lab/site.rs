@@ -134,17 +134,17 @@ impl<'p> Site<'p> {
         self.later("the newest row", || !self.sql(&newest).is_empty()).await;
         let index = self.sql(&newest).parse().unwrap();
         let exports = || self.exporters[&leader].archive.status().state == ExporterState::Exporting;
-        self.later("the mark", || exports() && nodes.iter().all(|id| self.is_through_with(*id, index))).await;
+        self.later("the cursor", || exports() && nodes.iter().all(|id| self.is_through_with(*id, index))).await;
     }
 
     /// Asks the outbox itself: its status is up to a second old, and may be from before these rows.
     fn is_through_with(&self, id: u64, index: u64) -> bool {
         let cluster = self.cluster(id);
-        let Some(mark) = cluster.archive_cursor().filter(|mark| mark.index >= index) else { return false };
+        let Some(cursor) = cluster.archive_cursor().filter(|cursor| cursor.index >= index) else { return false };
         let keeps = !self.lab.outboxes[&id].keep_confirmed.is_zero();
-        let is_purged = cluster.recorded_since().unwrap() >= mark.index;
+        let is_purged = cluster.recorded_since().unwrap() >= cursor.index;
         // A segment can be removed while it is read.
-        let nothing_waits = cluster.recorded_after(mark.index, 1).is_ok_and(|rows| rows.is_empty());
+        let nothing_waits = cluster.recorded_after(cursor.index, 1).is_ok_and(|rows| rows.is_empty());
         nothing_waits && (keeps || is_purged)
     }
 
@@ -182,8 +182,8 @@ impl<'p> Site<'p> {
     /// Asserts that the chain is intact and ends at the cluster's cursor.
     pub async fn verified(&self, id: u64) -> VerifyReport {
         let mut archive = self.connect(WRITER).await;
-        let lineages = archive.lineages().await.unwrap();
-        let report = verify(&mut archive, &lineages[0], None, |_, _| ()).await.unwrap();
+        let clusters = archive.clusters().await.unwrap();
+        let report = verify(&mut archive, &clusters[0], None, |_, _| ()).await.unwrap();
         assert!(report.is_complete(), "{report:#?}");
         assert_eq!(report.head, self.cluster(id).archive_cursor());
         report

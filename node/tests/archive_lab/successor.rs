@@ -19,7 +19,7 @@ pub async fn a_cluster_that_was_replaced_stops_exporting_and_alarms(postgres: &P
     assert_eq!(known[0].attestation.map(|vote| vote.max_target_epoch), Some(site.newest()));
 
     let newer = ClusterId([0x2e; 16]);
-    let lineage = migrate::adopt(&mut site.connect(OWNER).await, &newer).await.unwrap();
+    let archived = migrate::adopt(&mut site.connect(OWNER).await, &newer).await.unwrap();
     site.attest(1, 1).await;
     // An adopted cluster that does not write may never have started.
     site.archived(1, &[1]).await;
@@ -28,7 +28,7 @@ pub async fn a_cluster_that_was_replaced_stops_exporting_and_alarms(postgres: &P
     let mut after = before;
     let rows: Vec<_> = archive_rows(1, 1, vec![Change::KeyAdded(KEY)]).collect();
     after.add(&rows[0]);
-    site.connect(WRITER).await.write(&lineage, &before, &rows, &after, 1).await.unwrap();
+    site.connect(WRITER).await.write(&archived, &before, &rows, &after, 1).await.unwrap();
     // Also while there is nothing to export.
     let reason = site.troubled(1, "superseded").await.reason;
     assert!(reason.contains(&newer.to_string()) && reason.contains("stop one of the two at once"), "{reason}");

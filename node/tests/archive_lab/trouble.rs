@@ -70,7 +70,7 @@ pub async fn a_database_that_hangs_or_is_full_is_waited_for(postgres: &Postgres)
     assert_eq!(site.targets(), site.newest());
 }
 
-pub async fn a_failed_commit_leaves_the_mark_and_a_lost_answer_doubles_nothing(postgres: &Postgres) {
+pub async fn a_failed_commit_leaves_the_cursor_and_a_lost_answer_doubles_nothing(postgres: &Postgres) {
     let outbox = OutboxOptions { mode: OutboxMode::Archived, ..OutboxOptions::default() };
     let mut site = Site::start(postgres, "commits", [(1, outbox)].into(), &[1], None).await;
     site.attest(1, 3).await;
@@ -86,18 +86,18 @@ pub async fn a_failed_commit_leaves_the_mark_and_a_lost_answer_doubles_nothing(p
     site.attest(1, 3).await;
     site.troubled(1, "full").await;
     site.exporters.clear();
-    let mark = site.cluster(1).archive_cursor().unwrap();
-    assert_eq!(site.sql("SELECT max(last_index) FROM consigner.batches"), mark.index.to_string());
+    let cursor = site.cluster(1).archive_cursor().unwrap();
+    assert_eq!(site.sql("SELECT max(last_index) FROM consigner.batches"), cursor.index.to_string());
     site.sql("DROP TRIGGER refuse ON consigner.batches");
 
     // A leader commits a batch, and dies before it moves the cursor.
-    let entry = site.cluster(1).recorded_after(mark.index, 1).unwrap().remove(0);
+    let entry = site.cluster(1).recorded_after(cursor.index, 1).unwrap().remove(0);
     let rows: Vec<_> = archive_rows(entry.index, entry.proposed_at_ms, entry.changes).collect();
-    let mut head = mark;
+    let mut head = cursor;
     rows.iter().for_each(|row| head.add(row));
     let mut archive = site.connect(WRITER).await;
-    let lineages = archive.lineages().await.unwrap();
-    archive.write(&lineages[0], &mark, &rows, &head, 1).await.unwrap();
+    let clusters = archive.clusters().await.unwrap();
+    archive.write(&clusters[0], &cursor, &rows, &head, 1).await.unwrap();
     site.export(1);
     site.archived(1, &[1]).await;
     assert!(site.verified(1).await.gaps.is_empty());
@@ -145,8 +145,8 @@ pub async fn cut_off_at_random(postgres: &Postgres, mut seed: u64) {
     let rows: Vec<_> =
         recorded.flat_map(|entry| archive_rows(entry.index, entry.proposed_at_ms, entry.changes)).collect();
     let mut archive = site.connect(WRITER).await;
-    let lineages = archive.lineages().await.unwrap();
-    assert_eq!(archive.rows_after(&lineages[0], 0, u64::MAX, 10_000).await.unwrap(), rows);
+    let clusters = archive.clusters().await.unwrap();
+    assert_eq!(archive.rows_after(&clusters[0], 0, u64::MAX, 10_000).await.unwrap(), rows);
     assert_eq!(site.targets(), site.newest());
 }
 
@@ -166,26 +166,26 @@ pub async fn two_exporters_at_once_write_each_row_once(postgres: &Postgres) {
 }
 
 /// The forged batch is consistent in itself and continues the chain; only its rows are not the cluster's.
-pub async fn the_mark_does_not_follow_a_forged_batch(postgres: &Postgres) {
+pub async fn the_cursor_does_not_follow_a_forged_batch(postgres: &Postgres) {
     let outbox = OutboxOptions { mode: OutboxMode::Archived, ..OutboxOptions::default() };
     let mut site = Site::start(postgres, "forged", [(1, outbox)].into(), &[1], None).await;
     site.attest(1, 3).await;
     site.archived(1, &[1]).await;
     site.exporters.clear();
     let mut archive = site.connect(WRITER).await;
-    let lineages = archive.lineages().await.unwrap();
+    let clusters = archive.clusters().await.unwrap();
     site.attest(1, 3).await;
 
-    let mark = site.cluster(1).archive_cursor().unwrap();
-    let entry = site.cluster(1).recorded_after(mark.index, 1).unwrap().remove(0);
+    let cursor = site.cluster(1).archive_cursor().unwrap();
+    let entry = site.cluster(1).recorded_after(cursor.index, 1).unwrap().remove(0);
     let rows: Vec<_> = archive_rows(entry.index, entry.proposed_at_ms + 1, entry.changes).collect();
-    let mut head = mark;
+    let mut head = cursor;
     rows.iter().for_each(|row| head.add(row));
-    archive.write(&lineages[0], &mark, &rows, &head, 1).await.unwrap();
+    archive.write(&clusters[0], &cursor, &rows, &head, 1).await.unwrap();
     site.export(1);
     site.troubled(1, "conflict").await;
     assert!(site.backfill(1, true).await.unwrap_err().contains("another content"));
-    assert_eq!(site.cluster(1).archive_cursor(), Some(mark));
+    assert_eq!(site.cluster(1).archive_cursor(), Some(cursor));
 }
 
 /// A process that is suspended until this is dropped.

@@ -73,7 +73,7 @@ async fn write(archive: &mut Archive, cluster: &Cluster, rows: &[ArchiveRow]) {
 async fn read(archive: &mut Archive, cluster: &Cluster) -> Vec<ArchiveRow> {
     let (cluster_id, mark) =
         cluster.read(|state| (state.identity().unwrap().cluster_id, *state.archive_cursor().unwrap()));
-    let lineages = archive.lineages().await.unwrap();
+    let lineages = archive.clusters().await.unwrap();
     let lineage = lineages.into_iter().find(|lineage| lineage.cluster_id == cluster_id).unwrap();
     let (mut rows, mut after): (Vec<ArchiveRow>, u64) = (Vec::new(), 0);
     loop {

@@ -15,13 +15,13 @@ const ADVANCE_DEADLINE: Duration = Duration::from_secs(10);
 #[derive(Debug, thiserror::Error)]
 pub enum AdvanceError {
     /// The cursor is not where the caller expected, or would not move forward: another exporter moved it.
-    #[error("the archive's mark stands at log index {index} already, and is not moved from another place")]
+    #[error("the archive's cursor stands at log index {index} already, and is not moved from another place")]
     Moved {
         /// Its log index; 0 before anything was archived.
         index: u64,
     },
     /// Nothing was proposed: this node cannot have archived an entry that it has not applied.
-    #[error("log index {asked} is not applied here yet ({applied} is): the archive's mark is not moved beyond it")]
+    #[error("log index {asked} is not applied here yet ({applied} is): the archive's cursor is not moved beyond it")]
     NotApplied {
         /// The requested log index.
         asked: u64,
@@ -32,7 +32,7 @@ pub enum AdvanceError {
     #[error(transparent)]
     Propose(#[from] ProposeError),
     /// The leader returned an unexpected outcome.
-    #[error("the cluster answered the move of the archive's mark with {0}")]
+    #[error("the cluster answered the move of the archive's cursor with {0}")]
     Unexpected(String),
 }
 
@@ -49,16 +49,16 @@ impl Cluster {
         self.peers.links.me().cluster_id
     }
 
-    /// Moves the cursor to `mark`, provided it is still at log index `after` (0 if there is none).
+    /// Moves the cursor to `cursor`, provided it is still at log index `after` (0 if there is none).
     ///
-    /// All entries up to and including `mark` must already be durable in the archive: every node may purge them
+    /// All entries up to and including `cursor` must already be durable in the archive: every node may purge them
     /// afterwards. The proposal is admitted even on a full disk, because it is what empties the outbox.
-    pub async fn advance_archive(&self, after: u64, mark: ArchiveCursor) -> Result<(), AdvanceError> {
+    pub async fn advance_archive(&self, after: u64, cursor: ArchiveCursor) -> Result<(), AdvanceError> {
         let applied = self.applied_index();
-        if mark.index > applied {
-            return Err(AdvanceError::NotApplied { asked: mark.index, applied });
+        if cursor.index > applied {
+            return Err(AdvanceError::NotApplied { asked: cursor.index, applied });
         }
-        let command = Command::AdvanceArchive { after, mark };
+        let command = Command::AdvanceArchive { after, mark: cursor };
         let outcome = self.propose(vec![command], ADVANCE_DEADLINE).await?.pop();
         match outcome {
             Some(Outcome::ArchiveAdvanced) => Ok(()),

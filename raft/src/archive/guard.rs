@@ -69,12 +69,16 @@ fn next(before: OutboxLevel, bytes: u64, limit: u64) -> OutboxLevel {
         return before;
     }
     let percent = u128::from(bytes) * 100 / u128::from(limit);
-    let marks =
+    let thresholds =
         [(OutboxLevel::Full, FULL_PERCENT), (OutboxLevel::High, HIGH_PERCENT), (OutboxLevel::Half, HALF_PERCENT)];
-    let reached = marks.into_iter().find(|(level, mark)| {
+    let reached = thresholds.into_iter().find(|(level, threshold)| {
         // Hysteresis, so that one entry more or less does not produce a log line.
         let is_left_below = before >= *level;
-        if is_left_below { percent > u128::from(mark - u64::from(MARGIN)) } else { percent >= u128::from(*mark) }
+        if is_left_below {
+            percent > u128::from(threshold - u64::from(MARGIN))
+        } else {
+            percent >= u128::from(*threshold)
+        }
     });
     reached.map_or(OutboxLevel::Fine, |(level, _)| level)
 }
@@ -88,7 +92,7 @@ mod tests {
     }
 
     #[test]
-    fn marks_are_reached_at_once_and_left_three_points_below() {
+    fn thresholds_are_reached_at_once_and_left_three_points_below() {
         use OutboxLevel::{Fine, Full, Half, High};
         let guard = OutboxGuard::new(OutboxOptions::default());
         let course = [

@@ -49,10 +49,10 @@ impl Cluster {
 
     /// Returns the outbox's status and the first error.
     async fn tidy(&self, settled: &mut Settled) -> Result<(OutboxStatus, Option<OutboxError>), OutboxTaskError> {
-        let mark = self.archive_cursor();
+        let cursor = self.archive_cursor();
         let applied = self.applied_index();
         let options = &self.outbox.options;
-        let confirmed = purgeable(&options.mode, mark, applied);
+        let confirmed = purgeable(&options.mode, cursor, applied);
         let before = self.outbox.status();
         // Copies of archived rows must not fill the disk, but a few of them make no difference.
         let has_room = self.disk.has_room_for_repair() || before.kept_bytes < self.disk().free_bytes / 100;
@@ -60,7 +60,7 @@ impl Cluster {
         let keep = keeps.then(|| Keep {
             age: options.keep_confirmed,
             bytes: self.outbox.limit(self.disk().total_bytes).map(|share| share / 2),
-            settled: settled.index(confirmed.map_or(0, |mark| mark.index), Instant::now()),
+            settled: settled.index(confirmed.map_or(0, |cursor| cursor.index), Instant::now()),
         });
         let plan = TidyPlan {
             confirmed,
@@ -98,9 +98,9 @@ impl Cluster {
 
 /// How far rows may be purged: up to the cursor as applied here, never further. Without an external archive the rows
 /// are the archive, so an old cursor is ignored.
-fn purgeable(mode: &OutboxMode, mark: Option<ArchiveCursor>, applied: u64) -> Option<ArchiveCursor> {
+fn purgeable(mode: &OutboxMode, cursor: Option<ArchiveCursor>, applied: u64) -> Option<ArchiveCursor> {
     match mode {
-        OutboxMode::Archived => mark.filter(|mark| mark.index <= applied),
+        OutboxMode::Archived => cursor.filter(|cursor| cursor.index <= applied),
         OutboxMode::Embedded(_) => None,
     }
 }
@@ -117,10 +117,10 @@ impl Settled {
         Self { index: 0, next: (0, now) }
     }
 
-    fn index(&mut self, mark: u64, now: Instant) -> u64 {
+    fn index(&mut self, cursor: u64, now: Instant) -> u64 {
         let (next, seen) = self.next;
         if next == self.index || now.duration_since(seen) >= SETTLE {
-            (self.index, self.next) = (next, (mark, now));
+            (self.index, self.next) = (next, (cursor, now));
         }
         self.index
     }
@@ -152,8 +152,8 @@ impl TidyPlan {
     /// Runs every step even if one fails: a failed spill must not prevent purging or measuring.
     fn run(self, outbox: &Outbox) -> (OutboxStatus, Option<OutboxError>) {
         let mut errors = FirstError(None);
-        if let Some(mark) = &self.confirmed {
-            errors.note(self.release(outbox, mark));
+        if let Some(cursor) = &self.confirmed {
+            errors.note(self.release(outbox, cursor));
         }
         if let Some(limits) = self.spill {
             // One segment a turn, so that a turn stays short.
@@ -163,10 +163,10 @@ impl TidyPlan {
             errors.note(outbox.retain(retention, self.now_ms));
         }
         let before = self.before;
-        let mark = self.confirmed.map_or(0, |mark| mark.index);
-        let oldest = errors.note(outbox.oldest_after(mark));
+        let cursor = self.confirmed.map_or(0, |cursor| cursor.index);
+        let oldest = errors.note(outbox.oldest_after(cursor));
         let all = Size { rows: outbox.rows(), bytes: outbox.bytes(), segments: outbox.segments() };
-        let waiting = errors.note(outbox.size_after(mark)).unwrap_or(all);
+        let waiting = errors.note(outbox.size_after(cursor)).unwrap_or(all);
         let status = OutboxStatus {
             rows: waiting.rows,
             bytes: waiting.bytes,
@@ -176,7 +176,7 @@ impl TidyPlan {
             oldest_index: oldest.map_or(before.oldest_index, |oldest| oldest.map(|(index, _)| index)),
             oldest_ms: oldest.map_or(before.oldest_ms, |oldest| oldest.map(|(_, at)| at)),
             since: errors.note(outbox.since()).unwrap_or(before.since),
-            holes: errors.note(outbox.holes()).map_or(before.holes, |holes| above(mark, &holes)),
+            holes: errors.note(outbox.holes()).map_or(before.holes, |holes| above(cursor, &holes)),
             faults: outbox.faults().iter().take(FAULTS_MAX).map(ToString::to_string).collect(),
             ..OutboxStatus::default()
         };
@@ -184,20 +184,20 @@ impl TidyPlan {
     }
 
     /// Removes the confirmed rows that are not kept any longer. They leave in whole segments, oldest first.
-    fn release(&self, outbox: &Outbox, mark: &ArchiveCursor) -> Result<(), OutboxError> {
-        let Some(keep) = self.keep else { return outbox.purge(mark).map(drop) };
+    fn release(&self, outbox: &Outbox, cursor: &ArchiveCursor) -> Result<(), OutboxError> {
+        let Some(keep) = self.keep else { return outbox.purge(cursor).map(drop) };
         // Holes below the cursor are never repaired, so keeping restarts after them. But only once they have settled: a
         // member that was down may have the only copy of rows that the database lost.
-        if outbox.holes()?.iter().any(|(_, upto)| *upto <= keep.settled.min(mark.index)) {
-            return outbox.purge(mark).map(drop);
+        if outbox.holes()?.iter().any(|(_, upto)| *upto <= keep.settled.min(cursor.index)) {
+            return outbox.purge(cursor).map(drop);
         }
-        let waiting = outbox.size_after(mark.index)?.bytes;
+        let waiting = outbox.size_after(cursor.index)?.bytes;
         let by_size = Retention { age: None, bytes: keep.bytes.map(|bytes| bytes.saturating_add(waiting)) };
-        outbox.retain_upto(mark.index, by_size, self.now_ms)?;
+        outbox.retain_upto(cursor.index, by_size, self.now_ms)?;
         // Rows do not age while the database is down: it may come back without them.
-        let now_ms = outbox.oldest_after(mark.index)?.map_or(self.now_ms, |(_, waits)| waits.min(self.now_ms));
+        let now_ms = outbox.oldest_after(cursor.index)?.map_or(self.now_ms, |(_, waits)| waits.min(self.now_ms));
         let by_age = Retention { age: Some(keep.age), bytes: None };
-        outbox.retain_upto(keep.settled.min(mark.index), by_age, now_ms).map(drop)
+        outbox.retain_upto(keep.settled.min(cursor.index), by_age, now_ms).map(drop)
     }
 }
 
@@ -257,7 +257,7 @@ mod tests {
     use consigner_storage::{StateStore, StateWrite};
     use std::sync::Arc;
 
-    fn mark(index: u64) -> Option<ArchiveCursor> {
+    fn cursor(index: u64) -> Option<ArchiveCursor> {
         Some(ArchiveCursor { index, rows: 1, chain: Root([1; 32]) })
     }
 
@@ -265,14 +265,14 @@ mod tests {
     fn nothing_leaves_that_the_archive_did_not_confirm() {
         let archived = OutboxMode::Archived;
         assert_eq!(purgeable(&archived, None, 100), None);
-        assert_eq!(purgeable(&archived, mark(40), 100), mark(40));
-        assert_eq!(purgeable(&archived, mark(101), 100), None, "what is not applied here cannot have been archived");
+        assert_eq!(purgeable(&archived, cursor(40), 100), cursor(40));
+        assert_eq!(purgeable(&archived, cursor(101), 100), None, "what is not applied here cannot have been archived");
         let embedded = OutboxMode::Embedded(Retention::default());
-        assert_eq!(purgeable(&embedded, mark(40), 100), None, "the rows are the archive");
+        assert_eq!(purgeable(&embedded, cursor(40), 100), None, "the rows are the archive");
     }
 
     #[test]
-    fn a_mark_settles_only_after_it_has_stood_a_while() {
+    fn a_cursor_settles_only_after_it_has_stood_a_while() {
         let start = Instant::now();
         let mut settled = Settled::new(start);
         assert_eq!(settled.index(0, start + SETTLE), 0);
@@ -304,8 +304,15 @@ mod tests {
     fn turn(outbox: &Outbox, confirmed: u64, keep: Option<Keep>) -> OutboxStatus {
         let now_ms = 1_000 * HOUR_MS;
         let before = OutboxStatus::default();
-        let plan =
-            TidyPlan { confirmed: mark(confirmed), keep, spill: None, spill_upto: 0, retention: None, now_ms, before };
+        let plan = TidyPlan {
+            confirmed: cursor(confirmed),
+            keep,
+            spill: None,
+            spill_upto: 0,
+            retention: None,
+            now_ms,
+            before,
+        };
         let (seen, failed) = plan.run(outbox);
         assert!(failed.is_none(), "{failed:?}");
         seen

@@ -20,7 +20,7 @@ impl Cluster {
         // The keeper reports an outbox that cannot be read.
         let holes = on_disk(self, Outbox::holes).await.ok()?;
         let archived = match self.outbox.options.mode {
-            OutboxMode::Archived => self.archive_cursor().map_or(0, |mark| mark.index),
+            OutboxMode::Archived => self.archive_cursor().map_or(0, |cursor| cursor.index),
             OutboxMode::Embedded(_) => 0,
         };
         let end = Instant::now() + TURN;

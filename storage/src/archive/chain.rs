@@ -27,17 +27,17 @@ const ASYNCHRONOUS: &str = "SELECT count(*) FROM pg_catalog.pg_stat_replication
 
 impl Archive {
     /// The end of this cluster's chain; `None` if nothing was ever written.
-    pub async fn head(&mut self, lineage: &ArchivedCluster) -> Result<Option<ArchiveCursor>, ArchiveError> {
-        head(&self.begin("say where its head is").await?, lineage).await
+    pub async fn head(&mut self, cluster: &ArchivedCluster) -> Result<Option<ArchiveCursor>, ArchiveError> {
+        head(&self.begin("say where its head is").await?, cluster).await
     }
 
     /// Fails with [`ErrorKind::Behind`] unless the chain ends at `expected`.
     pub async fn check_head(
         &mut self,
-        lineage: &ArchivedCluster,
+        cluster: &ArchivedCluster,
         expected: &ArchiveCursor,
     ) -> Result<(), ArchiveError> {
-        check_head(&self.begin("say where its head is").await?, lineage, expected).await
+        check_head(&self.begin("say where its head is").await?, cluster, expected).await
     }
 
     /// How many standbys follow the server while its commits wait for none: a failover to one may lose confirmed rows.
@@ -55,7 +55,7 @@ impl Archive {
 /// A link that is being appended: the transaction holds the cluster's lock, and the head is where the link begins.
 pub(super) struct Append<'a> {
     pub(super) transaction: Transaction<'a>,
-    pub(super) lineage: i32,
+    pub(super) cluster: i32,
     pub(super) after_index: i64,
     pub(super) last_index: i64,
     before: ArchiveCursor,
@@ -65,23 +65,23 @@ pub(super) struct Append<'a> {
 impl<'a> Append<'a> {
     pub(super) async fn begin(
         transaction: Transaction<'a>,
-        lineage: &ArchivedCluster,
+        cluster: &ArchivedCluster,
         before: ArchiveCursor,
         after: ArchiveCursor,
     ) -> Result<Self, ArchiveError> {
         let after_index = signed_index(before.index)?;
         let last_index = signed_index(after.index)?;
-        transaction.query(LOCK, &[(&lineage.id, Type::INT4)]).await?;
+        transaction.query(LOCK, &[(&cluster.id, Type::INT4)]).await?;
         // A statement of its own, so that it sees what was committed while this one waited for the lock.
-        check_head(&transaction, lineage, &before).await?;
-        Ok(Self { transaction, lineage: lineage.id, after_index, last_index, before, after })
+        check_head(&transaction, cluster, &before).await?;
+        Ok(Self { transaction, cluster: cluster.id, after_index, last_index, before, after })
     }
 
     /// Inserts the link, written by `node`, and commits.
     pub(super) async fn commit(self, is_gap: bool, node: u64) -> Result<(), ArchiveError> {
         let counted = |count: u64| i64::try_from(count).map_err(|_| ArchiveError::bad_batch("too many rows to count"));
         let values: [Parameter<'_>; 9] = [
-            (&self.lineage, Type::INT4),
+            (&self.cluster, Type::INT4),
             (&self.after_index, Type::INT8),
             (&self.last_index, Type::INT8),
             (&counted(self.after.rows.saturating_sub(self.before.rows))?, Type::INT8),
@@ -98,11 +98,11 @@ impl<'a> Append<'a> {
 
 pub(super) async fn check_head(
     transaction: &Transaction<'_>,
-    lineage: &ArchivedCluster,
+    cluster: &ArchivedCluster,
     expected: &ArchiveCursor,
 ) -> Result<(), ArchiveError> {
-    let head = head(transaction, lineage).await?;
-    if head.unwrap_or_else(|| ArchiveCursor::begin(&lineage.cluster_id)) == *expected {
+    let head = head(transaction, cluster).await?;
+    if head.unwrap_or_else(|| ArchiveCursor::begin(&cluster.cluster_id)) == *expected {
         return Ok(());
     }
     let found = match head {
@@ -114,8 +114,8 @@ pub(super) async fn check_head(
     Err(ErrorKind::Behind.error(format!("the archive's head is {found}, not where this batch begins")))
 }
 
-async fn head(transaction: &Transaction<'_>, lineage: &ArchivedCluster) -> Result<Option<ArchiveCursor>, ArchiveError> {
-    let rows = transaction.query(HEAD, &[(&lineage.id, Type::INT4)]).await?;
+async fn head(transaction: &Transaction<'_>, cluster: &ArchivedCluster) -> Result<Option<ArchiveCursor>, ArchiveError> {
+    let rows = transaction.query(HEAD, &[(&cluster.id, Type::INT4)]).await?;
     let Some(row) = rows.first() else { return Ok(None) };
     let index = unsigned(column(row, 0)?)?;
     Ok(Some(ArchiveCursor { index, rows: unsigned(column(row, 1)?)?, chain: Root(fixed(row, 2)?) }))

@@ -146,8 +146,8 @@ impl<'a> TableRows<'a> {
     }
 
     /// The parameters of both statements: the cluster's number, then the columns.
-    pub(super) fn parameters<'s>(&'s self, lineage: &'s i32) -> Vec<Parameter<'s>> {
-        let mut parameters: Vec<Parameter<'s>> = vec![(lineage, Type::INT4)];
+    pub(super) fn parameters<'s>(&'s self, cluster: &'s i32) -> Vec<Parameter<'s>> {
+        let mut parameters: Vec<Parameter<'s>> = vec![(cluster, Type::INT4)];
         parameters.extend(self.columns.iter().map(|column| (&column.values as _, column.array_type.clone())));
         parameters
     }

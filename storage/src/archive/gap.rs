@@ -23,7 +23,7 @@ impl Archive {
     /// Records that the rows of `(before, after]` are lost, with the reason and each validator's signed maxima.
     pub async fn write_gap(
         &mut self,
-        lineage: &ArchivedCluster,
+        cluster: &ArchivedCluster,
         before: &ArchiveCursor,
         after: &ArchiveCursor,
         baseline: &[HistoryImport],
@@ -33,13 +33,13 @@ impl Archive {
         let mut skipped = *before;
         skipped.skip(after.index);
         if skipped != *after || before.index >= after.index {
-            return Err(ArchiveError::bad_batch("the mark behind the gap does not follow from the mark before it"));
+            return Err(ArchiveError::bad_batch("the cursor behind the gap does not follow from the cursor before it"));
         }
-        let append = Append::begin(self.begin("write a gap").await?, lineage, *before, *after).await?;
+        let append = Append::begin(self.begin("write a gap").await?, cluster, *before, *after).await?;
         // Stored rows are not lost, and a gap over them could never be verified.
-        check_only(&append.transaction, (lineage.id, append.after_index, append.last_index), &[]).await?;
+        check_only(&append.transaction, (cluster.id, append.after_index, append.last_index), &[]).await?;
         let values: [Parameter<'_>; 5] = [
-            (&lineage.id, Type::INT4),
+            (&cluster.id, Type::INT4),
             (&append.after_index, Type::INT8),
             (&append.last_index, Type::INT8),
             (&escape(reason), Type::TEXT),
@@ -59,7 +59,7 @@ async fn write_baseline(append: &Append<'_>, baseline: &[HistoryImport]) -> Resu
     };
     let content: Vec<Vec<u8>> = baseline.iter().map(codec::encode).collect();
     let values: [Parameter<'_>; 7] = [
-        (&append.lineage, Type::INT4),
+        (&append.cluster, Type::INT4),
         (&append.last_index, Type::INT8),
         (&validators, Type::INT4_ARRAY),
         (&numbers(|marks| marks.slot), Type::NUMERIC_ARRAY),

@@ -56,15 +56,15 @@ impl Archive {
     /// index (`None` if a later cluster deleted it, because that has another log).
     pub async fn removed_keys(
         &mut self,
-        lineage: &ArchivedCluster,
+        cluster: &ArchivedCluster,
     ) -> Result<Vec<(PublicKey, Option<u64>, Option<u64>)>, ArchiveError> {
         let transaction = self.begin_read("name the keys that were deleted").await?;
-        transaction.query(REMOVED, &[(&lineage.id, Type::INT4)]).await?.iter().map(removed).collect()
+        transaction.query(REMOVED, &[(&cluster.id, Type::INT4)]).await?.iter().map(removed).collect()
     }
 
     /// The keys that a cluster held when it last wrote.
-    pub async fn held_keys(&mut self, lineage: &ArchivedCluster) -> Result<Vec<PublicKey>, ArchiveError> {
-        held(&self.begin_read("name the keys that were held").await?, lineage.id, None).await
+    pub async fn held_keys(&mut self, cluster: &ArchivedCluster) -> Result<Vec<PublicKey>, ArchiveError> {
+        held(&self.begin_read("name the keys that were held").await?, cluster.id, None).await
     }
 
     /// The cluster that wrote last, and its keys (limited to `among` if given). `None` if no cluster ever wrote, or if
@@ -87,11 +87,11 @@ impl Archive {
 
 async fn held(
     transaction: &Transaction<'_>,
-    lineage: i32,
+    cluster: i32,
     among: Option<&[PublicKey]>,
 ) -> Result<Vec<PublicKey>, ArchiveError> {
     let among: Option<Vec<&[u8]>> = among.map(|keys| keys.iter().map(|key| key.0.as_slice()).collect());
-    let values: [Parameter<'_>; 2] = [(&lineage, Type::INT4), (&among, Type::BYTEA_ARRAY)];
+    let values: [Parameter<'_>; 2] = [(&cluster, Type::INT4), (&among, Type::BYTEA_ARRAY)];
     transaction.query(HELD, &values).await?.iter().map(key).collect()
 }
 

@@ -38,7 +38,7 @@ const EVENTS: &str = "SELECT content FROM consigner.key_events
 const BASELINES: &str = "SELECT content FROM consigner.baselines WHERE cluster = coalesce($1, cluster)";
 
 /// The queries for one cluster or all; `$1` as above.
-const OF_LINEAGE: Queries =
+const OF_CLUSTER: Queries =
     Queries { blocks: BLOCKS, attestations: ATTESTATIONS, events: EVENTS, baselines: BASELINES };
 
 /// `$1`: public keys. Reads only the newest rows, through the indexes: a cluster never signs below what it has signed,
@@ -72,9 +72,9 @@ impl Archive {
     /// to every validator that the selected clusters name.
     ///
     /// Reads every signed row, so the connection needs a long enough deadline.
-    pub async fn maxima(&mut self, lineage: Option<&ArchivedCluster>) -> Result<Vec<HistoryImport>, ArchiveError> {
-        let lineage = lineage.map(|lineage| lineage.id);
-        self.greatest(&OF_LINEAGE, (&lineage, Type::INT4)).await
+    pub async fn maxima(&mut self, cluster: Option<&ArchivedCluster>) -> Result<Vec<HistoryImport>, ArchiveError> {
+        let cluster = cluster.map(|cluster| cluster.id);
+        self.greatest(&OF_CLUSTER, (&cluster, Type::INT4)).await
     }
 
     /// The signed maxima of these validators in all clusters. Reads only a few rows of each, so it is fast.

@@ -11,7 +11,7 @@ pub use super::migrations::Migration;
 use super::migrations::{MIGRATIONS, VERSION, VIEW_SCHEMAS};
 use super::project::Table;
 use super::session::{Transaction, column};
-use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind, lineage};
+use super::{Archive, ArchiveError, ArchivedCluster, ErrorKind, clusters};
 
 const LOCK: &str = "SELECT pg_advisory_xact_lock(1129206599, -2)";
 
@@ -136,9 +136,9 @@ pub async fn apply(archive: &mut Archive, roles: &Roles) -> Result<Plan, Archive
 /// Lets a restored cluster write to this archive beside the clusters that it replaces.
 pub async fn adopt(archive: &mut Archive, cluster: &ClusterId) -> Result<ArchivedCluster, ArchiveError> {
     let transaction = archive.begin("adopt a cluster").await?;
-    transaction.query(lineage::LOCK, &[]).await?;
-    let known = lineage::all(&transaction).await?;
-    if let Some(there) = known.iter().find(|lineage| lineage.cluster_id == *cluster) {
+    transaction.query(clusters::LOCK, &[]).await?;
+    let known = clusters::all(&transaction).await?;
+    if let Some(there) = known.iter().find(|known| known.cluster_id == *cluster) {
         return Ok(there.clone());
     }
     let Some(first) = known.first() else {
@@ -150,7 +150,7 @@ pub async fn adopt(archive: &mut Archive, cluster: &ClusterId) -> Result<Archive
         network: first.network.clone(),
         genesis_validators_root: first.genesis_validators_root,
     };
-    lineage::insert(transaction, &identity, true).await
+    clusters::insert(transaction, &identity, true).await
 }
 
 async fn planned(transaction: &Transaction<'_>, roles: &Roles) -> Result<Plan, ArchiveError> {

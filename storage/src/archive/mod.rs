@@ -8,13 +8,13 @@
 
 mod chain;
 mod classify;
+mod clusters;
 mod columns;
 mod connect;
 mod error;
 pub mod filter;
 mod gap;
 mod keys;
-mod lineage;
 mod maxima;
 pub mod migrate;
 mod migrations;
@@ -34,9 +34,9 @@ mod write;
 use std::time::Duration;
 
 pub use crate::database::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
+pub use clusters::{ArchivedCluster, check_network};
 pub use error::{ArchiveError, ErrorKind};
 pub use keys::OtherWriter;
-pub use lineage::{ArchivedCluster, check_network};
 pub use migrate::{Plan, Roles};
 pub use read::Gap;
 pub use rows::RowFault;

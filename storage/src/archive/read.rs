@@ -38,18 +38,18 @@ impl Archive {
     /// one entry. Empty only if the range has no rows.
     pub async fn rows_after(
         &mut self,
-        lineage: &ArchivedCluster,
+        cluster: &ArchivedCluster,
         after: u64,
         upto: u64,
         max: usize,
     ) -> Result<Vec<ArchiveRow>, ArchiveError> {
-        let range = (lineage.id, index_of(after), index_of(upto));
+        let range = (cluster.id, index_of(after), index_of(upto));
         entries(&self.begin_read("read rows").await?, range, max.max(1)).await
     }
 
     /// The gaps of a cluster, in log order.
-    pub async fn gaps(&mut self, lineage: &ArchivedCluster) -> Result<Vec<Gap>, ArchiveError> {
-        gaps(&self.begin_read("list its gaps").await?, lineage.id).await
+    pub async fn gaps(&mut self, cluster: &ArchivedCluster) -> Result<Vec<Gap>, ArchiveError> {
+        gaps(&self.begin_read("list its gaps").await?, cluster.id).await
     }
 }
 
@@ -63,8 +63,8 @@ pub(super) fn unsigned(number: i64) -> Result<u64, ArchiveError> {
     u64::try_from(number).map_err(|_| ArchiveError::content("a number is below zero"))
 }
 
-pub(super) async fn gaps(transaction: &Transaction<'_>, lineage: i32) -> Result<Vec<Gap>, ArchiveError> {
-    let rows = transaction.query(GAPS, &[(&lineage, Type::INT4)]).await?;
+pub(super) async fn gaps(transaction: &Transaction<'_>, cluster: i32) -> Result<Vec<Gap>, ArchiveError> {
+    let rows = transaction.query(GAPS, &[(&cluster, Type::INT4)]).await?;
     let gap = |row| {
         Ok(Gap {
             after: unsigned(column(row, 0)?)?,
@@ -87,8 +87,8 @@ async fn entries(transaction: &Transaction<'_>, range: Range, max: usize) -> Res
         // The last entry may have more rows than were read.
         let whole = found.partition_point(|row| row.index < cut);
         if whole == 0 {
-            let (lineage, _, _) = range;
-            found = first(transaction, (lineage, cut - 1, cut), None).await?;
+            let (cluster, _, _) = range;
+            found = first(transaction, (cluster, cut - 1, cut), None).await?;
         } else {
             found.truncate(whole);
         }
@@ -99,12 +99,12 @@ async fn entries(transaction: &Transaction<'_>, range: Range, max: usize) -> Res
 /// The first rows across all tables, merged from the first rows of each.
 async fn first(
     transaction: &Transaction<'_>,
-    (lineage, after, upto): Range,
+    (cluster, after, upto): Range,
     max: Option<usize>,
 ) -> Result<Vec<Stored>, ArchiveError> {
     let most = max.map(|max| i64::try_from(max).unwrap_or(i64::MAX));
     let values: [Parameter<'_>; 4] =
-        [(&lineage, Type::INT4), (&after, Type::INT8), (&upto, Type::INT8), (&most, Type::INT8)];
+        [(&cluster, Type::INT4), (&after, Type::INT8), (&upto, Type::INT8), (&most, Type::INT8)];
     let mut found = Vec::new();
     for table in Table::ALL {
         let question = format!(

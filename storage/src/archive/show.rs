@@ -15,21 +15,21 @@ impl Archive {
     /// The newest rows of a cluster that match the filter, in log order.
     pub async fn show(
         &mut self,
-        lineage: &ArchivedCluster,
+        cluster: &ArchivedCluster,
         question: &RowFilter,
     ) -> Result<Vec<ArchiveRow>, ArchiveError> {
-        newest(&self.begin_read("show rows").await?, lineage.id, question).await
+        newest(&self.begin_read("show rows").await?, cluster.id, question).await
     }
 }
 
 async fn newest(
     transaction: &Transaction<'_>,
-    lineage: i32,
+    cluster: i32,
     question: &RowFilter,
 ) -> Result<Vec<ArchiveRow>, ArchiveError> {
     let mut found = Vec::new();
     for table in Table::ALL {
-        let Some(conditions) = Conditions::of(table, lineage, question) else { continue };
+        let Some(conditions) = Conditions::of(table, cluster, question) else { continue };
         let text = conditions.text(table);
         for row in transaction.query(&text, &conditions.parameters()).await? {
             found.push(Stored::of(table, &row)?);
@@ -49,12 +49,12 @@ struct Conditions {
 
 impl Conditions {
     /// `None` if no row of this table can match.
-    fn of(table: Table, lineage: i32, question: &RowFilter) -> Option<Self> {
+    fn of(table: Table, cluster: i32, question: &RowFilter) -> Option<Self> {
         if question.tables.as_ref().is_some_and(|tables| !tables.contains(&table)) {
             return None;
         }
         let mut own = Self { texts: Vec::new(), values: Vec::new(), max: question.max.min(SHOWN_MAX) };
-        own.add("t.cluster = ?", lineage, Type::INT4);
+        own.add("t.cluster = ?", cluster, Type::INT4);
         if let Some(key) = &question.public_key {
             let text = "t.validator = (SELECT k.id FROM consigner.validators k WHERE k.public_key = ?)";
             own.add(text, key.0.to_vec(), Type::BYTEA);

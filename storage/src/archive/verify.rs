@@ -11,7 +11,7 @@ use consigner_rules::command::HistoryImport;
 use tokio_postgres::Row;
 use tokio_postgres::types::Type;
 
-use super::lineage::all;
+use super::clusters::all;
 use super::numeric::Uint;
 use super::project::{Marks, Table};
 use super::read::{Gap, gaps, unsigned};

@@ -45,16 +45,16 @@ impl Archive {
     /// written.
     pub async fn write(
         &mut self,
-        lineage: &ArchivedCluster,
+        cluster: &ArchivedCluster,
         before: &ArchiveCursor,
         rows: &[ArchiveRow],
         after: &ArchiveCursor,
         node: u64,
     ) -> Result<Written, ArchiveError> {
         check(before, rows, after)?;
-        let append = Append::begin(self.begin("write a batch").await?, lineage, *before, *after).await?;
+        let append = Append::begin(self.begin("write a batch").await?, cluster, *before, *after).await?;
         let new =
-            insert_missing(&append.transaction, (lineage.id, append.after_index, append.last_index), rows).await?;
+            insert_missing(&append.transaction, (cluster.id, append.after_index, append.last_index), rows).await?;
         append.commit(false, node).await?;
         Ok(Written { new, known: (rows.len() as u64).saturating_sub(new) })
     }
@@ -64,14 +64,14 @@ impl Archive {
     /// Changes nothing if a row differs, or if the chain does not end at `head`, which must not be before `upto`.
     pub async fn refill(
         &mut self,
-        lineage: &ArchivedCluster,
+        cluster: &ArchivedCluster,
         head: &ArchiveCursor,
         (after, upto): (u64, u64),
         rows: &[ArchiveRow],
     ) -> Result<u64, ArchiveError> {
         let transaction = self.begin("compare rows").await?;
-        check_head(&transaction, lineage, head).await?;
-        let new = insert_missing(&transaction, (lineage.id, signed_index(after)?, signed_index(upto)?), rows).await?;
+        check_head(&transaction, cluster, head).await?;
+        let new = insert_missing(&transaction, (cluster.id, signed_index(after)?, signed_index(upto)?), rows).await?;
         transaction.commit().await?;
         Ok(new)
     }
@@ -79,7 +79,7 @@ impl Archive {
 
 /// Makes the range hold exactly these rows, by inserting only. Returns how many were missing.
 async fn insert_missing(transaction: &Transaction<'_>, range: Range, rows: &[ArchiveRow]) -> Result<u64, ArchiveError> {
-    let (lineage, ..) = range;
+    let (cluster, ..) = range;
     let projected: Vec<_> = rows.iter().map(|row| (row, Projection::of(&row.change))).collect();
     let partitions: BTreeSet<u64> = rows.iter().map(|row| row.index / PARTITION * PARTITION).collect();
     let partitions = partitions.into_iter().map(signed_index).collect::<Result<Vec<_>, _>>()?;
@@ -89,7 +89,7 @@ async fn insert_missing(transaction: &Transaction<'_>, range: Range, rows: &[Arc
     let mut new = 0;
     for table in Table::ALL {
         let Some(rows) = TableRows::of(table, &projected, &ids)? else { continue };
-        let parameters = rows.parameters(&lineage);
+        let parameters = rows.parameters(&cluster);
         new += transaction.execute(&rows.insert(has_rows), &parameters).await?;
         if has_rows && let Some(row) = transaction.query(&rows.differing(), &parameters).await?.first() {
             return Err(conflict(place(row)?));
@@ -107,22 +107,22 @@ fn check(before: &ArchiveCursor, rows: &[ArchiveRow], after: &ArchiveCursor) -> 
         return Err(ArchiveError::bad_batch("it has too many rows"));
     }
     if after.index <= before.index {
-        return Err(ArchiveError::bad_batch("it does not go beyond the mark before it"));
+        return Err(ArchiveError::bad_batch("it does not go beyond the cursor before it"));
     }
-    let mut mark = *before;
+    let mut cursor = *before;
     let mut last = (before.index, u32::MAX);
     for row in rows {
         if (row.index, row.ordinal) <= last {
             return Err(ArchiveError::bad_batch("its rows are not in log order, or begin before it"));
         }
         last = (row.index, row.ordinal);
-        mark.add(row);
+        cursor.add(row);
     }
-    mark.pass(after.index);
-    if mark == *after {
+    cursor.pass(after.index);
+    if cursor == *after {
         Ok(())
     } else {
-        Err(ArchiveError::bad_batch("the mark behind it does not follow from its rows"))
+        Err(ArchiveError::bad_batch("the cursor behind it does not follow from its rows"))
     }
 }
 
@@ -140,7 +140,7 @@ pub(super) async fn check_only(
 /// Log index and ordinal of up to `max` rows in the range.
 async fn stored_places(
     transaction: &Transaction<'_>,
-    (lineage, after, upto): Range,
+    (cluster, after, upto): Range,
     max: usize,
 ) -> Result<Vec<(u64, u32)>, ArchiveError> {
     let select = |table: Table| {
@@ -150,7 +150,7 @@ async fn stored_places(
         )
     };
     let sql = format!("{} LIMIT {max}", Table::ALL.map(select).join(" UNION ALL "));
-    let range: [Parameter<'_>; 3] = [(&lineage, Type::INT4), (&after, Type::INT8), (&upto, Type::INT8)];
+    let range: [Parameter<'_>; 3] = [(&cluster, Type::INT4), (&after, Type::INT8), (&upto, Type::INT8)];
     transaction.query(&sql, &range).await?.iter().map(place).collect()
 }
 

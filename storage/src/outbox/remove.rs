@@ -23,25 +23,25 @@ pub struct Retention {
 }
 
 impl Outbox {
-    /// Removes the rows up to `mark`, which the archive has confirmed, and the segments that end at or before it. A
+    /// Removes the rows up to `cursor`, which the archive has confirmed, and the segments that end at or before it. A
     /// segment that spans it stays whole. Returns the number of segments removed.
-    pub fn purge(&self, mark: &ArchiveCursor) -> Result<usize, OutboxError> {
+    pub fn purge(&self, cursor: &ArchiveCursor) -> Result<usize, OutboxError> {
         let _moving = self.start_moving();
         let old: Vec<_> = {
             let mut catalog = self.catalog_mut();
-            if catalog.base.is_none_or(|base| base.index < mark.index) {
+            if catalog.base.is_none_or(|base| base.index < cursor.index) {
                 // Without segments the base file adds nothing to the cursor in the state, so it is not written every
                 // second.
-                (catalog.base, catalog.is_base_durable) = (Some(*mark), false);
+                (catalog.base, catalog.is_base_durable) = (Some(*cursor), false);
             }
-            catalog.segments.iter().filter(|segment| segment.info.upto <= mark.index).cloned().collect()
+            catalog.segments.iter().filter(|segment| segment.info.upto <= cursor.index).cloned().collect()
         };
         // Both run even if one fails: on a full disk each makes room.
-        let purged = self.store.outbox_purge(mark.index);
-        let removed = self.remove_segments(&old, *mark, true);
+        let purged = self.store.outbox_purge(cursor.index);
+        let removed = self.remove_segments(&old, *cursor, true);
         purged?;
-        lock(&self.damaged).retain(|index| *index > mark.index);
-        lock(&self.conflicts).retain(|index| *index > mark.index);
+        lock(&self.damaged).retain(|index| *index > cursor.index);
+        lock(&self.conflicts).retain(|index| *index > cursor.index);
         removed
     }
 
@@ -131,16 +131,16 @@ impl Outbox {
     fn remove_segments(
         &self,
         old: &[Arc<Segment>],
-        mark: ArchiveCursor,
+        cursor: ArchiveCursor,
         is_in_state: bool,
     ) -> Result<usize, OutboxError> {
         if old.is_empty() {
             return Ok(0);
         }
-        let is_news = self.catalog().base.is_none_or(|base| base.index <= mark.index);
+        let is_news = self.catalog().base.is_none_or(|base| base.index <= cursor.index);
         let mut is_durable = true;
         if is_news {
-            match write_base(&*self.disk, &self.dir, &self.cluster_id, &mark) {
+            match write_base(&*self.disk, &self.dir, &self.cluster_id, &cursor) {
                 Err(error) if is_in_state && is_full(&error) => is_durable = false,
                 written => written?,
             }
@@ -148,14 +148,14 @@ impl Outbox {
         {
             let mut catalog = self.catalog_mut();
             if is_news {
-                (catalog.base, catalog.is_base_durable) = (Some(mark), is_durable);
+                (catalog.base, catalog.is_base_durable) = (Some(cursor), is_durable);
             }
             catalog.segments.retain(|kept| !old.iter().any(|gone| Arc::ptr_eq(kept, gone)));
         }
         // Readers do not wait for the disk.
         let removed = self.unlink(old);
         if !is_durable {
-            match write_base(&*self.disk, &self.dir, &self.cluster_id, &mark) {
+            match write_base(&*self.disk, &self.dir, &self.cluster_id, &cursor) {
                 // The next segment writes it, or the purge at the next start.
                 Err(error) if is_full(&error) => {}
                 written => {

@@ -99,8 +99,8 @@ impl Outbox {
     pub(super) fn begin_segment(&self, after: u64) -> Result<SegmentWriter<'_>, SegmentError> {
         // Without a durable base, a segment that follows it would seem to follow a hole.
         self.save_base()?;
-        let mark = self.catalog().mark_before(after, &self.cluster_id);
-        SegmentWriter::begin(&*self.disk, &self.dir, self.cluster_id, mark, after)
+        let cursor = self.catalog().mark_before(after, &self.cluster_id);
+        SegmentWriter::begin(&*self.disk, &self.dir, self.cluster_id, cursor, after)
     }
 
     /// Makes a segment durable and reads it back, every block.

@@ -77,7 +77,7 @@ async fn reader(
     let db: ArchiveDb = servers.db(READER, database);
     let mut archive = db.connect().await.unwrap();
     archive.check_schema().await.unwrap();
-    let lineages = archive.lineages().await.unwrap();
+    let lineages = archive.clusters().await.unwrap();
     assert_eq!(archive.head(&lineages[0]).await.unwrap(), Some(*after));
     servers.postgres.sql(database, "DELETE FROM consigner.batches");
     let refused = archive.write(&lineages[0], &begin(), rows, after, 1).await.unwrap_err();

@@ -108,7 +108,7 @@ async fn another_cluster_comes_in_only_by_an_operators_word() {
         let adopted = migrate::adopt(&mut owner, &late.cluster_id).await.unwrap();
         assert!(adopted.adopted && !first.adopted);
         assert_eq!(two.enter(&late).await.unwrap(), adopted);
-        assert_eq!(two.lineages().await.unwrap(), [first.clone(), adopted.clone()]);
+        assert_eq!(two.clusters().await.unwrap(), [first.clone(), adopted.clone()]);
         assert_eq!(migrate::adopt(&mut owner, &late.cluster_id).await.unwrap(), adopted, "again");
         // Another chain never does, adopted or not.
         let mut other = late.clone();

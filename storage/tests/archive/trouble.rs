@@ -148,7 +148,7 @@ async fn known(db: &ArchiveDb) -> (Archive, ArchivedCluster) {
     let until = Instant::now() + Duration::from_secs(60);
     loop {
         let refused = match db.connect().await {
-            Ok(mut archive) => match archive.lineages().await {
+            Ok(mut archive) => match archive.clusters().await {
                 Ok(mut lineages) => return (archive, lineages.remove(0)),
                 Err(error) => error,
             },

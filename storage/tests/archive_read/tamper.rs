@@ -174,7 +174,7 @@ async fn who_the_archive_is_of_is_proven_by_how_it_began() {
         let kind = if column == "network" { "text" } else { "bytea" };
         bench.sql(&format!("UPDATE consigner.clusters SET {column} = {}", other(column, kind)));
         // Reloaded, as a verifier would read it.
-        bench.lineage = bench.archive.lineages().await.unwrap().remove(0);
+        bench.lineage = bench.archive.clusters().await.unwrap().remove(0);
         let faults = bench.after(&[], "SELECT 1").await;
         let named = |fault: &Finding<RowLocation>| {
             fault.to_string().contains("the row by which the cluster began says cluster")
@@ -182,7 +182,7 @@ async fn who_the_archive_is_of_is_proven_by_how_it_began() {
         assert!(faults.iter().any(named), "{column}: {faults:#?}");
         bench.after(&["clusters"], "SELECT 1").await;
     }
-    bench.lineage = bench.archive.lineages().await.unwrap().remove(0);
+    bench.lineage = bench.archive.clusters().await.unwrap().remove(0);
     assert!(bench.after(&[], "SELECT 1").await.is_empty(), "mended");
 }
 

@@ -47,32 +47,32 @@ async fn records(database: ArchiveDb, old: Option<&ClusterIdentity>, new: &Clust
     let database = ArchiveDb { deadline: DEADLINE, application: "consigner cluster restore", ..database };
     let mut archive = database.connect().await.map_err(failed)?;
     archive.check_schema().await.map_err(failed)?;
-    let lineages = archive.lineages().await.map_err(failed)?;
+    let clusters = archive.clusters().await.map_err(failed)?;
     let own = new.genesis_validators_root;
-    check_network(&lineages, own).map_err(failed)?;
+    check_network(&clusters, own).map_err(failed)?;
     // The new cluster may already be registered, but must not have written anything.
-    if let Some(same) = lineages.iter().find(|lineage| lineage.cluster_id == new.cluster_id)
+    if let Some(same) = clusters.iter().find(|archived| archived.cluster_id == new.cluster_id)
         && archive.head(same).await.map_err(failed)?.is_some()
     {
         bail!("{}", same_cluster(new));
     }
-    let is_old = |lineage: &&ArchivedCluster| match old {
-        Some(old) => lineage.cluster_id == old.cluster_id,
-        None => lineage.cluster_id != new.cluster_id,
+    let is_old = |archived: &&ArchivedCluster| match old {
+        Some(old) => archived.cluster_id == old.cluster_id,
+        None => archived.cluster_id != new.cluster_id,
     };
-    let Some(lineage) = lineages.iter().rfind(is_old) else {
+    let Some(archived) = clusters.iter().rfind(is_old) else {
         let whose = old.map_or_else(|| "any cluster".to_owned(), |old| format!("cluster {}", old.cluster_id));
         bail!("the archive {name} holds nothing of {whose}");
     };
     let identity = Some(ClusterIdentity {
-        cluster_id: lineage.cluster_id,
-        network: lineage.network.clone(),
+        cluster_id: archived.cluster_id,
+        network: archived.network.clone(),
         genesis_validators_root: own,
     });
     let newest_ms = archive.newest_ms().await.map_err(failed)?;
     let histories = archive.maxima(None).await.map_err(failed)?;
-    let removed = archive.removed_keys(lineage).await.map_err(failed)?;
-    let held = archive.held_keys(lineage).await.map_err(failed)?;
+    let removed = archive.removed_keys(archived).await.map_err(failed)?;
+    let held = archive.held_keys(archived).await.map_err(failed)?;
     let removed = removed.into_iter().map(|(public_key, _, index)| Removal { public_key, index }).collect();
     Ok(Records { name, kind: RecordsKind::Archive, histories, identity, newest_ms, removed, held })
 }

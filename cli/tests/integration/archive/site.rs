@@ -204,7 +204,7 @@ impl<'p> Site<'p> {
     /// Asserts that nothing is missing, altered or duplicated, and that the archive is at the cluster's cursor.
     pub async fn verified(&self) {
         let mut archive = self.connect(READER).await;
-        let lineages = archive.lineages().await.unwrap();
+        let lineages = archive.clusters().await.unwrap();
         let until = Instant::now() + DEADLINE;
         // Nodes anchor their audit logs at any time, so head and cursor can move between the two reads.
         loop {

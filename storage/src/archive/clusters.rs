@@ -48,37 +48,37 @@ impl Archive {
     /// Finds this cluster's registration, and creates it if the archive is empty.
     pub async fn enter(&mut self, identity: &ClusterIdentity) -> Result<ArchivedCluster, ArchiveError> {
         let transaction = self.begin("register this cluster").await?;
-        if let Some(lineage) = admitted(&all(&transaction).await?, identity)? {
-            return Ok(lineage);
+        if let Some(cluster) = admitted(&all(&transaction).await?, identity)? {
+            return Ok(cluster);
         }
         transaction.query(LOCK, &[]).await?;
-        if let Some(lineage) = admitted(&all(&transaction).await?, identity)? {
-            return Ok(lineage);
+        if let Some(cluster) = admitted(&all(&transaction).await?, identity)? {
+            return Ok(cluster);
         }
         insert(transaction, identity, false).await
     }
 
     /// All registered clusters, oldest first.
-    pub async fn lineages(&mut self) -> Result<Vec<ArchivedCluster>, ArchiveError> {
+    pub async fn clusters(&mut self) -> Result<Vec<ArchivedCluster>, ArchiveError> {
         all(&self.begin("list its clusters").await?).await
     }
 
     /// The newest cluster that was adopted after this one and has written within this time.
     pub async fn successor(
         &mut self,
-        lineage: &ArchivedCluster,
+        cluster: &ArchivedCluster,
         within: Duration,
     ) -> Result<Option<ClusterId>, ArchiveError> {
         let transaction = self.begin("name the clusters that write to it").await?;
-        let values: [Parameter<'_>; 2] = [(&lineage.id, Type::INT4), (&within.as_secs_f64(), Type::FLOAT8)];
+        let values: [Parameter<'_>; 2] = [(&cluster.id, Type::INT4), (&within.as_secs_f64(), Type::FLOAT8)];
         let rows = transaction.query(SUCCESSOR, &values).await?;
         rows.first().map(|row| fixed(row, 0).map(ClusterId)).transpose()
     }
 }
 
 /// Fails unless all clusters belong to the chain with this genesis validators root.
-pub fn check_network(lineages: &[ArchivedCluster], own: Root) -> Result<(), ArchiveError> {
-    match lineages.iter().map(|lineage| lineage.genesis_validators_root).find(|root| *root != own) {
+pub fn check_network(clusters: &[ArchivedCluster], own: Root) -> Result<(), ArchiveError> {
+    match clusters.iter().map(|cluster| cluster.genesis_validators_root).find(|root| *root != own) {
         None => Ok(()),
         Some(found) => Err(ErrorKind::OtherNetwork.error(format!(
             "the archive belongs to the chain with genesis validators root {found}, this cluster to {own}"
@@ -89,9 +89,9 @@ pub fn check_network(lineages: &[ArchivedCluster], own: Root) -> Result<(), Arch
 /// The cluster's registration; `None` in an empty archive, and an error if it may not write here.
 fn admitted(known: &[ArchivedCluster], identity: &ClusterIdentity) -> Result<Option<ArchivedCluster>, ArchiveError> {
     check_network(known, identity.genesis_validators_root)?;
-    let own = known.iter().find(|lineage| lineage.cluster_id == identity.cluster_id);
+    let own = known.iter().find(|cluster| cluster.cluster_id == identity.cluster_id);
     if own.is_none() && !known.is_empty() {
-        let others: Vec<String> = known.iter().map(|lineage| lineage.cluster_id.to_string()).collect();
+        let others: Vec<String> = known.iter().map(|cluster| cluster.cluster_id.to_string()).collect();
         return Err(ErrorKind::Foreign.error(format!(
             "the archive holds the records of another cluster ({}); if this one goes on in its place, run `consigner \
              archive migrate --adopt {}`",
