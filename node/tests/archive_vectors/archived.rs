@@ -6,9 +6,7 @@ use crate::support::DEADLINE;
 use crate::{assert_nothing_is_lost, assert_same_verdicts, play, rows_of, vectors};
 use consigner_raft::Cluster;
 use consigner_rules::{ArchiveCursor, ArchiveRow, Command, Outcome, State};
-use consigner_storage::archive::{
-    Archive, ArchiveDb, ChannelBinding, PasswordSource, Roles, ServerProof, Written, migrate,
-};
+use consigner_storage::archive::{Archive, ArchiveDb, ChannelBinding, PasswordSource, Roles, ServerProof, migrate};
 
 /// Entries per batch, and rows read at a time: few, so that there are many batches and many readings.
 const AT_ONCE: usize = 24;
@@ -60,7 +58,7 @@ async fn write(archive: &mut Archive, cluster: &Cluster, rows: &[ArchiveRow]) {
         let (batch, before) = (entries.concat(), mark);
         batch.iter().for_each(|row| mark.add(row));
         let written = archive.write(&lineage, &before, &batch, &mark, cluster.node_id()).await.unwrap();
-        assert_eq!(written, Written { new: batch.len() as u64, known: 0 });
+        assert_eq!(written, batch.len() as u64);
         let advance = Command::AdvanceArchive { after: before.index, mark };
         assert_eq!(cluster.propose(vec![advance], DEADLINE).await.unwrap(), [Outcome::ArchiveAdvanced]);
     }

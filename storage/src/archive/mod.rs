@@ -42,7 +42,7 @@ pub use read::Gap;
 pub use rows::RowFault;
 pub use verify::verify;
 pub use verify_report::{RowLocation, VerifyReport};
-pub use write::{BATCH_ROWS_MAX, Written};
+pub use write::BATCH_ROWS_MAX;
 
 use crate::postgres::Session;
 

@@ -29,17 +29,9 @@ const PARTITION: u64 = 10_000_000;
 
 const PARTITIONS: &str = "SELECT consigner.ensure_partitions(i) FROM unnest($1::bigint[]) AS i";
 
-/// The result of writing a batch.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Written {
-    /// Rows that were written.
-    pub new: u64,
-    /// Rows that were already stored, with the same content.
-    pub known: u64,
-}
-
 impl Archive {
-    /// Writes the rows of `(before, after]` as `node`, all or nothing; durable once this returns.
+    /// Writes the rows of `(before, after]` as `node`, all or nothing; durable once this returns. Returns how many
+    /// were not stored yet.
     ///
     /// It is safe to repeat after any error. After a timeout or a broken connection, the head shows whether it was
     /// written.
@@ -50,13 +42,13 @@ impl Archive {
         rows: &[ArchiveRow],
         after: &ArchiveCursor,
         node: u64,
-    ) -> Result<Written, ArchiveError> {
+    ) -> Result<u64, ArchiveError> {
         check(before, rows, after)?;
         let append = Append::begin(self.begin("write a batch").await?, cluster, *before, *after).await?;
         let new =
             insert_missing(&append.transaction, (cluster.id, append.after_index, append.last_index), rows).await?;
         append.commit(false, node).await?;
-        Ok(Written { new, known: (rows.len() as u64).saturating_sub(new) })
+        Ok(new)
     }
 
     /// Compares the stored rows of `(after, upto]` with `rows`, inserts the missing ones, and returns their number.

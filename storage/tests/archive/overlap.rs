@@ -1,7 +1,6 @@
 //! Rows that lie beyond the head: harmless if they are the same, a conflict if they are not.
 
 use consigner_rules::archive::ArchiveCursor;
-use consigner_storage::archive::Written;
 
 use crate::common::{Servers, batch, begin, one_of_each, vote};
 
@@ -18,11 +17,11 @@ async fn the_same_rows_again_change_nothing_and_others_are_a_conflict() {
         // The link is lost, its rows are not.
         sql("DELETE FROM consigner.batches");
         let written = archive.write(&lineage, &begin(), &rows, &after, 1).await.unwrap();
-        assert_eq!(written, Written { new: 0, known: 10 }, "{door:?}");
+        assert_eq!(written, 0, "{door:?}");
         // Some rows are lost, too.
         sql("DELETE FROM consigner.batches; DELETE FROM consigner.signed_blocks WHERE ordinal = 0");
         let written = archive.write(&lineage, &begin(), &rows, &after, 1).await.unwrap();
-        assert_eq!(written, Written { new: 1, known: 9 }, "{door:?}");
+        assert_eq!(written, 1, "{door:?}");
 
         let before = everything(&servers, database);
         for (alter, repair, place) in [

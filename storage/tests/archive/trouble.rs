@@ -58,7 +58,7 @@ struct Case<'a> {
 impl Case<'_> {
     async fn write(&self, archive: &mut Archive, lineage: &ArchivedCluster) -> Result<u64, ArchiveError> {
         let before = begin();
-        archive.write(lineage, &before, &self.rows, &self.after, 1).await.map(|written| written.new)
+        archive.write(lineage, &before, &self.rows, &self.after, 1).await
     }
 
     fn nothing(&self) {

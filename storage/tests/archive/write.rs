@@ -1,7 +1,6 @@
 //! Batches arrive whole, in order, once.
 
 use consigner_rules::archive::ArchiveCursor;
-use consigner_storage::archive::Written;
 
 use crate::common::{Door, Servers, batch, begin, history, identity, one_of_each, vote};
 use crate::support::postgres::OWNER;
@@ -18,7 +17,7 @@ async fn what_is_written_lies_there_once_and_the_head_says_so() {
 
         let (rows, first) = batch(&begin(), 5, vec![one_of_each(), vec![vote(1, 2, 3), vote(2, 2, 3)]]);
         let written = archive.write(&lineage, &begin(), &rows, &first, u64::MAX).await.unwrap();
-        assert_eq!(written, Written { new: 11, known: 0 }, "{door:?}");
+        assert_eq!(written, 11, "{door:?}");
         assert_eq!(archive.head(&lineage).await.unwrap(), Some(first));
         greatest_numbers(&servers, database);
 
@@ -30,7 +29,7 @@ async fn what_is_written_lies_there_once_and_the_head_says_so() {
         let mut third = second;
         third.pass(30);
         let none = archive.write(&lineage, &second, &[], &third, 1).await.unwrap();
-        assert_eq!(none, Written { new: 0, known: 0 });
+        assert_eq!(none, 0);
         let (rows, fourth) = batch(&third, 31, vec![vec![vote(4, 4, 5)]]);
         archive.write(&lineage, &third, &rows, &fourth, 1).await.unwrap();
         assert_eq!(archive.head(&lineage).await.unwrap(), Some(fourth));
@@ -91,7 +90,7 @@ async fn of_two_writers_one_finds_that_the_head_moved() {
             tokio::join!(one.write(&lineage, &before, &own, &after, 1), two.write(&lineage, &before, &own, &after, 2));
         let moved = match (left, right) {
             (Ok(written), Err(error)) | (Err(error), Ok(written)) => {
-                assert_eq!(written, Written { new: 2, known: 0 });
+                assert_eq!(written, 2);
                 error
             }
             (left, right) => panic!("{left:?} {right:?}"),
