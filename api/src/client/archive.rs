@@ -29,20 +29,15 @@ pub async fn look(client: &ClusterClient) -> Result<ArchiveView, CallError> {
 
 /// The furthest cursor that any node knows; `None` if nothing was archived yet.
 pub async fn mark(client: &ClusterClient) -> Result<Option<CursorView>, CallError> {
-    let (mut furthest, mut answered, mut failure): (Option<CursorView>, bool, _) = (None, false, CallError::NoEndpoint);
+    let mut cursors = Vec::new();
+    let mut failure = CallError::NoEndpoint;
     for look in looks(client).await {
         match look.view {
-            Ok(view) => {
-                answered = true;
-                let further = |mark: &CursorView| furthest.as_ref().is_none_or(|known| known.index < mark.index);
-                if view.mark.as_ref().is_some_and(further) {
-                    furthest = view.mark;
-                }
-            }
+            Ok(view) => cursors.push(view.mark),
             Err(error) => failure = failure.or(error),
         }
     }
-    if answered { Ok(furthest) } else { Err(failure) }
+    cursors.into_iter().max_by_key(|cursor| cursor.as_ref().map(|cursor| cursor.index)).ok_or(failure)
 }
 
 /// Has the leader refill the database; other nodes are skipped. 409 if a gap would have to be accepted, or if there is
