@@ -6,7 +6,7 @@ use super::batch::read_outbox;
 use super::writer::Writer;
 use consigner_raft::Cluster;
 use consigner_rules::archive::ArchiveCursor;
-use consigner_storage::archive::ArchiveError;
+use consigner_storage::archive::{ArchiveError, ErrorKind};
 
 /// The log range `(after, upto]` that is still to be compared.
 pub(super) struct Comparison {
@@ -20,7 +20,7 @@ impl Comparison {
     }
 
     /// Compares one batch with a database whose chain ends at `head`. After a conflict, the next call takes the next
-    /// batch.
+    /// batch; after any other error, the same one.
     pub(super) async fn step(&mut self, writer: &mut Writer<'_>, head: &ArchiveCursor) -> Result<(), ArchiveError> {
         let since = read_outbox(writer.cluster, Cluster::recorded_since).await?;
         // The chain has no place for rows in a gap, even if this node has them.
@@ -30,7 +30,10 @@ impl Comparison {
             return Ok(());
         }
         let batch = writer.read(ArchiveCursor { index: self.after, ..*head }, self.upto).await?;
-        self.after = batch.after.index;
-        writer.refill(head, &batch).await
+        let refilled = writer.refill(head, &batch).await;
+        if refilled.as_ref().err().is_none_or(|error| error.kind == ErrorKind::Conflict) {
+            self.after = batch.after.index;
+        }
+        refilled
     }
 }

@@ -47,6 +47,7 @@ impl Exporter {
     /// Runs until it is dropped.
     pub(super) async fn run(&mut self) {
         let mut failures = 0;
+        let mut older = Comparison { after: 0, upto: 0 };
         loop {
             if let Ok(request) = self.requests.try_recv() {
                 let _caller_left = request.answer.send(self.backfill_on_request(request.accept_gap).await);
@@ -55,7 +56,7 @@ impl Exporter {
                 failures = 0;
                 self.status.following();
                 sleep(&self.cluster, &self.requests, LEADER_POLL).await;
-            } else if let Err(error) = self.export(&mut failures).await {
+            } else if let Err(error) = self.export(&mut failures, &mut older).await {
                 failures += 1;
                 // These are normal when leadership has just moved, and the next backfill usually resolves them.
                 let is_routine = matches!(error.kind, ErrorKind::Behind | ErrorKind::Hole | ErrorKind::Cluster);
@@ -68,11 +69,13 @@ impl Exporter {
     }
 
     /// Exports until something fails, this node stops leading, or a backfill or a new comparison is due.
-    async fn export(&mut self, failures: &mut u32) -> Result<(), ArchiveError> {
+    ///
+    /// A comparison takes hours, so an interrupted one is finished before this connection's own begins.
+    async fn export(&mut self, failures: &mut u32, older: &mut Comparison) -> Result<(), ArchiveError> {
         let mut writer = Writer::connect(&self.database, &self.cluster, &self.status, &mut self.batch_size).await?;
         let (mut cursor, _) = backfill(&mut writer, None).await?;
         let connected = Instant::now();
-        let mut older = Comparison { after: 0, upto: cursor.index };
+        let mut next = Some(Comparison { after: 0, upto: cursor.index });
         let mut is_first = true;
         while leads(&self.cluster) && self.requests.is_empty() {
             writer.check_successor().await?;
@@ -92,6 +95,9 @@ impl Exporter {
             }
             if batch.is_full(writer.batch_size.rows()) {
                 continue;
+            }
+            if let Some(comparison) = next.take_if(|_| older.is_done()) {
+                *older = comparison;
             }
             if !older.is_done() {
                 match older.step(&mut writer, &cursor).await {
