@@ -28,6 +28,9 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_sec
 /// How often the comparison starts again while nothing fails: within the default of `keep-confirmed-hours`.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
+/// After each step the comparison rests this many times as long, so that signing and the database hardly feel it.
+const COMPARISON_REST: u32 = 9;
+
 /// An operator's `archive backfill`.
 pub(super) struct BackfillRequest {
     pub(super) accept_gap: bool,
@@ -76,6 +79,7 @@ impl Exporter {
         let (mut cursor, _) = backfill(&mut writer, None).await?;
         let connected = Instant::now();
         let mut next = Some(Comparison { after: 0, upto: cursor.index });
+        let mut next_step = connected;
         let mut is_first = true;
         while leads(&self.cluster) && self.requests.is_empty() {
             writer.check_successor().await?;
@@ -99,15 +103,18 @@ impl Exporter {
             if let Some(comparison) = next.take_if(|_| older.is_done()) {
                 *older = comparison;
             }
-            if !older.is_done() {
+            if older.is_done() && connected.elapsed() >= COMPARISON_INTERVAL {
+                break;
+            }
+            let now = Instant::now();
+            if !older.is_done() && now >= next_step {
                 match older.step(&mut writer, &cursor).await {
                     Err(error) if error.kind == ErrorKind::Conflict => self.status.altered(error),
                     // The rows were purged meanwhile.
                     Err(error) if error.kind == ErrorKind::Hole => {}
                     compared => compared?,
                 }
-            } else if connected.elapsed() >= COMPARISON_INTERVAL {
-                break;
+                next_step = Instant::now() + now.elapsed() * COMPARISON_REST;
             }
             sleep(&self.cluster, &self.requests, self.flush_interval).await;
         }
