@@ -82,7 +82,7 @@ fn signs_all_requests_of_the_executable_specification() {
     // The key that the vectors use for all known answers.
     let secret: SecretKey = "0x000000000019d6689c085ae165831e934ff763ae46a2a6c172b3f1b60a8ce26f".parse().unwrap();
     let Some(cases) = load("signing-kat") else { return };
-    assert_eq!(cases.len(), 118);
+    assert!(cases.len() >= 118, "only {} vectors", cases.len());
     for (name, case) in cases {
         assert_eq!(secret.public_key().to_string(), text(&case, "/expected/pubkey"), "{name}");
         let root: Root = text(&case, "/expected/signing_root").parse().unwrap();

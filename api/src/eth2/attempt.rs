@@ -142,7 +142,7 @@ pub(super) fn not_admitted(shared: &ListenerState, error: &ApiError) {
 const fn limit_if_always_recorded(signing_type: SigningType) -> Option<AuditRateLimit> {
     if matches!(signing_type, SigningType::Block | SigningType::BlockV2 | SigningType::VoluntaryExit) {
         Some(AuditRateLimit::Signed)
-    } else if matches!(signing_type, SigningType::Deposit | SigningType::ValidatorRegistration) {
+    } else if !signing_type.is_duty() {
         Some(AuditRateLimit::Registered)
     } else {
         None

@@ -12,13 +12,14 @@ use crate::admission::{BodyLimits, Client, read_body};
 use crate::app::ListenerState;
 use crate::error::ApiError;
 use crate::json::{JSON, TEXT};
-use crate::limits::concurrency::{Priority, Slot};
+use crate::limits::concurrency::{Slot, label, urgency};
 use crate::offload::compute;
 use crate::{follow, metrics};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_raft::{Release, Routing};
+use consigner_rules::message::Priority;
 use consigner_rules::{PublicKey, SignRequest, Signature, State as Agreed};
 use http::header::CONTENT_TYPE;
 use std::sync::Arc;
@@ -73,15 +74,15 @@ async fn sign(
 ) -> Result<Signature, ApiError> {
     let app = &client.shared.app;
     let key = &request.public_key;
-    let priority = Priority::of(request.signing_type);
+    let priority = request.signing_type.priority();
     let admit = |state: &Agreed| client.may_sign(state, request);
     // A caller that may not have this signed must not take the slots of those that may.
     let share = if app.cluster.read(|state| admit(state)).is_ok() { priority } else { Priority::Others };
-    let _slot = or_shed(client.shared.sign_requests.of(share), share.name())?;
+    let _slot = or_shed(client.shared.sign_requests.of(share), label(share))?;
     attempt.asks();
     let permit = app.cluster.authorize(request, &client.name, routing, &admit).await?;
     attempt.permitted(&permit);
-    let signature = app.keyring.sign_with(permit, priority.urgency()).await?;
+    let signature = app.keyring.sign_with(permit, urgency(priority)).await?;
     // The process may have been frozen meanwhile, and a deletion (S6) or a revocation (S9) acknowledged because this
     // node's lease had run out. So lease, key and permission are checked again before the signature leaves.
     match app.cluster.may_release(key, RELEASE_DEADLINE, &admit).await? {

@@ -4,75 +4,38 @@
 //! the slots that other duties must leave free, and blocks those that attestations must leave free. Nobody waits.
 
 use consigner_keys::SignPriority;
-use consigner_rules::SigningType;
+use consigner_rules::message::Priority;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// Requests that may be reading their body, for each that may be served: slow bodies must not crowd out the rest.
 const READERS_PER_SLOT: usize = 2;
 
-/// The order of service under overload.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Priority {
-    /// A block: one per slot in the whole network, worth more than a day of attestations.
-    Blocks,
-    /// Messages that a proposal depends on: the RANDAO reveal before the block, the payload envelope after it.
-    Proposals,
-    /// Attestations.
-    Attestations,
-    /// Everything else.
-    Others,
+/// The percentage of slots in use from which a priority is refused.
+const fn percent(priority: Priority) -> usize {
+    match priority {
+        Priority::Blocks => 100,
+        Priority::Proposals => 95,
+        Priority::Attestations => 85,
+        Priority::Others => 60,
+    }
 }
 
-impl Priority {
-    pub(crate) const fn of(signing_type: SigningType) -> Self {
-        match signing_type {
-            SigningType::Block | SigningType::BlockV2 => Self::Blocks,
-            SigningType::RandaoReveal | SigningType::ExecutionPayloadEnvelope => Self::Proposals,
-            SigningType::Attestation => Self::Attestations,
-            SigningType::VoluntaryExit
-            | SigningType::AggregationSlot
-            | SigningType::AggregateAndProof
-            | SigningType::AggregateAndProofV2
-            | SigningType::Deposit
-            | SigningType::SyncCommitteeMessage
-            | SigningType::SyncCommitteeSelectionProof
-            | SigningType::SyncCommitteeContributionAndProof
-            | SigningType::ValidatorRegistration
-            | SigningType::ExecutionPayloadBid
-            | SigningType::PayloadAttestationMessage
-            | SigningType::ProposerPreferences
-            | SigningType::BuilderRequestAuth
-            | SigningType::InclusionList => Self::Others,
-        }
+/// The priority in the queue of the signing threads.
+pub(crate) const fn urgency(priority: Priority) -> SignPriority {
+    match priority {
+        Priority::Blocks | Priority::Proposals => SignPriority::High,
+        Priority::Attestations => SignPriority::Middle,
+        Priority::Others => SignPriority::Low,
     }
+}
 
-    /// The percentage of slots in use from which this priority is refused.
-    const fn percent(self) -> usize {
-        match self {
-            Self::Blocks => 100,
-            Self::Proposals => 95,
-            Self::Attestations => 85,
-            Self::Others => 60,
-        }
-    }
-
-    /// Its priority in the queue of the signing threads.
-    pub(crate) const fn urgency(self) -> SignPriority {
-        match self {
-            Self::Blocks | Self::Proposals => SignPriority::High,
-            Self::Attestations => SignPriority::Middle,
-            Self::Others => SignPriority::Low,
-        }
-    }
-
-    /// Its label in metrics.
-    pub(crate) const fn name(self) -> &'static str {
-        match self {
-            Self::Blocks => "sign_blocks",
-            Self::Proposals => "sign_proposals",
-            Self::Attestations => "sign_attestations",
-            Self::Others => "sign_others",
-        }
+/// The label of a priority in metrics.
+pub(crate) const fn label(priority: Priority) -> &'static str {
+    match priority {
+        Priority::Blocks => "sign_blocks",
+        Priority::Proposals => "sign_proposals",
+        Priority::Attestations => "sign_attestations",
+        Priority::Others => "sign_others",
     }
 }
 
@@ -110,7 +73,7 @@ impl ConcurrencyLimit {
 fn bound(slots: usize, priority: Priority) -> usize {
     let hundreds = slots / 100;
     let rest = slots % 100;
-    hundreds * priority.percent() + (rest * priority.percent()).div_ceil(100)
+    hundreds * percent(priority) + (rest * percent(priority)).div_ceil(100)
 }
 
 fn take(taken: &AtomicUsize, bound: usize) -> Option<Slot<'_>> {
@@ -127,6 +90,7 @@ impl Drop for Slot<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use consigner_rules::SigningType;
 
     const PRIORITIES: [Priority; 4] = [Priority::Others, Priority::Attestations, Priority::Proposals, Priority::Blocks];
 
@@ -180,10 +144,10 @@ mod tests {
     }
 
     #[test]
-    fn every_type_has_a_tier() {
-        let blocks = SigningType::ALL.iter().filter(|kind| Priority::of(**kind) == Priority::Blocks).count();
+    fn every_type_has_a_priority() {
+        let blocks = SigningType::ALL.iter().filter(|kind| kind.priority() == Priority::Blocks).count();
         assert_eq!(blocks, 2);
-        assert_eq!(Priority::of(SigningType::Attestation), Priority::Attestations);
-        assert_eq!(Priority::of(SigningType::AggregateAndProof), Priority::Others);
+        assert_eq!(SigningType::Attestation.priority(), Priority::Attestations);
+        assert_eq!(SigningType::AggregateAndProof.priority(), Priority::Others);
     }
 }

@@ -31,7 +31,7 @@ async fn every_known_answer_is_given_over_http() {
     let node = Node::with_keys(network, root, &[support::secret(KAT_SECRET)]).await;
     let folder = std::fs::read_dir(vectors.join("signing-kat")).unwrap();
     let mut kats: Vec<Value> = folder.map(|entry| read(&entry.unwrap().path())).collect();
-    assert_eq!(kats.len(), 118);
+    assert!(kats.len() >= 118, "only {} vectors", kats.len());
     kats.sort_by_key(order);
     for kat in &kats {
         let path = format!("/api/v1/eth2/sign/{}", kat["expected"]["pubkey"].as_str().unwrap());

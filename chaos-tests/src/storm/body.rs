@@ -98,49 +98,41 @@ impl Chain {
         self.modern_fork_epochs().into_iter().max().unwrap_or_default() + 1
     }
 
-    /// The body for a non-slashable type. For a slashable type it is empty, which no parser accepts.
+    /// The body for a type of [`UNSLASHABLE`]. For another type it is empty, which no parser accepts.
     fn unslashable(&self, kind: SigningType, validator: PublicKey, number: u64) -> Bytes {
         let epoch = self.modern_epoch();
         let slot = epoch * self.slots_per_epoch() + number;
         let head = root(b'b', number);
         let signature = Signature([0xc0; Signature::LENGTH]);
         let aggregate = self.aggregate(slot, number);
-        let payload = match kind {
-            SigningType::VoluntaryExit => {
+        let payload = match kind.name() {
+            "VOLUNTARY_EXIT" => {
                 format!(r#""voluntary_exit":{{"epoch":"{epoch}","validator_index":"{number}"}}"#)
             }
-            SigningType::AggregationSlot => format!(r#""aggregation_slot":{{"slot":"{slot}"}}"#),
-            SigningType::AggregateAndProof => format!(r#""aggregate_and_proof":{aggregate}"#),
-            SigningType::AggregateAndProofV2 => {
+            "AGGREGATION_SLOT" => format!(r#""aggregation_slot":{{"slot":"{slot}"}}"#),
+            "AGGREGATE_AND_PROOF" => format!(r#""aggregate_and_proof":{aggregate}"#),
+            "AGGREGATE_AND_PROOF_V2" => {
                 let version = self.network.fork_at_slot(slot).name();
                 format!(r#""aggregate_and_proof":{{"version":"{version}","data":{aggregate}}}"#)
             }
-            SigningType::RandaoReveal => format!(r#""randao_reveal":{{"epoch":"{}"}}"#, epoch + number),
-            SigningType::SyncCommitteeMessage => {
+            "RANDAO_REVEAL" => format!(r#""randao_reveal":{{"epoch":"{}"}}"#, epoch + number),
+            "SYNC_COMMITTEE_MESSAGE" => {
                 format!(r#""sync_committee_message":{{"beacon_block_root":"{head}","slot":"{slot}"}}"#)
             }
-            SigningType::SyncCommitteeSelectionProof => {
+            "SYNC_COMMITTEE_SELECTION_PROOF" => {
                 format!(r#""sync_aggregator_selection_data":{{"slot":"{slot}","subcommittee_index":"2"}}"#)
             }
-            SigningType::SyncCommitteeContributionAndProof => format!(
+            "SYNC_COMMITTEE_CONTRIBUTION_AND_PROOF" => format!(
                 r#""contribution_and_proof":{{"aggregator_index":"{number}","contribution":{{"slot":"{slot}","beacon_block_root":"{head}","subcommittee_index":"1","aggregation_bits":"0x7b3a59e3f858d4642fac9c8a2fa05ea5","signature":"{signature}"}},"selection_proof":"{signature}"}}"#
             ),
-            SigningType::Deposit => format!(
+            "DEPOSIT" => format!(
                 r#""deposit":{{"pubkey":"{validator}","withdrawal_credentials":"{head}","amount":"32000000000","genesis_fork_version":"0x00000000"}}"#
             ),
-            SigningType::ValidatorRegistration => format!(
+            "VALIDATOR_REGISTRATION" => format!(
                 r#""validator_registration":{{"fee_recipient":"0x12de2496781293fe205125dcea91f49a274d217d","gas_limit":"30000000","timestamp":"{}","pubkey":"{validator}"}}"#,
                 1_700_000_000 + number
             ),
-            SigningType::Block
-            | SigningType::BlockV2
-            | SigningType::Attestation
-            | SigningType::ExecutionPayloadBid
-            | SigningType::ExecutionPayloadEnvelope
-            | SigningType::PayloadAttestationMessage
-            | SigningType::ProposerPreferences
-            | SigningType::BuilderRequestAuth
-            | SigningType::InclusionList => return Bytes::new(),
+            _ => return Bytes::new(),
         };
         self.body(kind.name(), epoch, &payload)
     }

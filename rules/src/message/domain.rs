@@ -1,6 +1,6 @@
 //! Signature domains and signing roots (consensus specification, phase 0: `compute_domain`, `compute_signing_root`).
 //!
-//! The message kind alone selects the domain type, so a request of one kind can never yield the signing root of
+//! The signing type alone selects the domain type, so a request of one type can never yield the signing root of
 //! another. `fork_info` is not checked against the network's schedule, because Lodestar sends the signing epoch as
 //! `fork.epoch`.
 
@@ -12,31 +12,7 @@ use crate::primitives::{Epoch, Root};
 
 /// Consensus specification `DomainType`.
 #[derive(Clone, Copy)]
-pub(super) struct DomainType([u8; 4]);
-
-impl DomainType {
-    pub(super) const BEACON_PROPOSER: Self = Self([0x00, 0, 0, 0]);
-    pub(super) const BEACON_ATTESTER: Self = Self([0x01, 0, 0, 0]);
-    pub(super) const RANDAO: Self = Self([0x02, 0, 0, 0]);
-    pub(super) const DEPOSIT: Self = Self([0x03, 0, 0, 0]);
-    pub(super) const VOLUNTARY_EXIT: Self = Self([0x04, 0, 0, 0]);
-    pub(super) const SELECTION_PROOF: Self = Self([0x05, 0, 0, 0]);
-    pub(super) const AGGREGATE_AND_PROOF: Self = Self([0x06, 0, 0, 0]);
-    pub(super) const SYNC_COMMITTEE: Self = Self([0x07, 0, 0, 0]);
-    pub(super) const SYNC_COMMITTEE_SELECTION_PROOF: Self = Self([0x08, 0, 0, 0]);
-    pub(super) const CONTRIBUTION_AND_PROOF: Self = Self([0x09, 0, 0, 0]);
-    /// Gloas: bids and envelopes.
-    pub(super) const BEACON_BUILDER: Self = Self([0x0B, 0, 0, 0]);
-    /// Gloas: payload timeliness votes.
-    pub(super) const PTC_ATTESTER: Self = Self([0x0C, 0, 0, 0]);
-    pub(super) const PROPOSER_PREFERENCES: Self = Self([0x0D, 0, 0, 0]);
-    /// Heze.
-    pub(super) const INCLUSION_LIST_COMMITTEE: Self = Self([0x10, 0, 0, 0]);
-    /// Builder specification: validator registrations.
-    pub(super) const APPLICATION_BUILDER: Self = Self([0x00, 0, 0, 0x01]);
-    /// Builder specification: requests to a builder's API.
-    pub(super) const BUILDER_REQUEST_AUTH: Self = Self([0x0B, 0, 0, 0x01]);
-}
+pub(super) struct DomainType(pub(super) [u8; 4]);
 
 /// The body's `fork_info`.
 pub(super) struct ForkInfo {
@@ -90,11 +66,6 @@ pub(super) fn domain(kind: DomainType, version: Version, genesis_validators_root
     domain[..4].copy_from_slice(&kind.0);
     domain[4..].copy_from_slice(&fork_data_root[..28]);
     domain
-}
-
-/// A domain without a genesis validators root, for messages that are valid before genesis.
-pub(super) fn domain_without_chain(kind: DomainType, genesis_fork_version: Version) -> Chunk {
-    domain(kind, genesis_fork_version, &Root([0; 32]))
 }
 
 /// Consensus specification `compute_signing_root`.

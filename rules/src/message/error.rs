@@ -1,6 +1,5 @@
 //! Request parsing errors, with the path of the offending field.
 
-use super::signing_type::SigningType;
 use crate::network::Version;
 use crate::primitives::Root;
 
@@ -19,10 +18,12 @@ pub enum ParseError {
         fault: Fault,
     },
     /// The body's `type` is none of the known ones.
-    #[error("type: unknown signing type \"{found}\"; known are {}", SigningType::all_names())]
+    #[error("type: unknown signing type \"{found}\"; expected one of {known}")]
     UnknownType {
         /// The value found, shortened.
         found: String,
+        /// The names that would be accepted.
+        known: String,
     },
     /// A type that must never be signed with a validator key.
     #[error(

@@ -8,13 +8,8 @@ use super::domain::{self, ForkInfo};
 use super::error::ParseError;
 use super::json::{Json, clip};
 use super::particulars::Particulars;
-use super::reader::{Context, Message, SignPath};
-use super::signing_type::{SigningType, UnslashableType};
-use super::{
-    aggregate, aggregation_slot, attestation, block, builder_request_auth, deposit, execution_payload_bid,
-    execution_payload_envelope, inclusion_list, payload_attestation, proposer_preferences, randao_reveal,
-    sync_committee, validator_registration, voluntary_exit,
-};
+use super::reader::Message;
+use super::types::{SignPath, SigningType, UnslashableType};
 use crate::network::Network;
 use crate::primitives::{PublicKey, Root};
 
@@ -56,9 +51,8 @@ impl SignRequest {
         let json = Json::read(body)?;
         let body = Cursor::top(&json)?;
         let signing_type = signing_type(body.field("type")?.text()?)?;
-        let context = Context { network };
-        let message =
-            read(signing_type, &body, &context).map_err(|error| unknown_fork(&body, network).unwrap_or(error))?;
+        let (message, path) =
+            signing_type.read(&body, network).map_err(|error| unknown_fork(&body, network).unwrap_or(error))?;
         let signing_root = domain::signing_root(&message.object_root, &message.domain);
         let is_confirmed = compare_with_claim(&body, signing_root);
         // An unknown fork may have changed any container; only a matching root from the client shows otherwise.
@@ -68,7 +62,7 @@ impl SignRequest {
             domain::check_known(version, chain, network)?;
         }
         is_confirmed?;
-        let Message { genesis_validators_root, path, particulars, .. } = message;
+        let Message { genesis_validators_root, particulars, .. } = message;
         Ok(Self { public_key, signing_type, signing_root, genesis_validators_root, path, particulars })
     }
 
@@ -88,7 +82,10 @@ fn signing_type(text: &str) -> Result<SigningType, ParseError> {
     if text.eq_ignore_ascii_case(BLS_TO_EXECUTION_CHANGE) {
         return Err(ParseError::BlsToExecutionChange);
     }
-    SigningType::by_name(text).ok_or_else(|| ParseError::UnknownType { found: clip(text).into_owned() })
+    SigningType::by_name(text).ok_or_else(|| ParseError::UnknownType {
+        found: clip(text).into_owned(),
+        known: SigningType::ALL.iter().map(|known| known.name()).collect::<Vec<_>>().join(", "),
+    })
 }
 
 /// Compares the client's root, under either field name, with the computed one. Returns `false` if it sent none.
@@ -104,30 +101,6 @@ fn compare_with_claim(body: &Cursor<'_, '_>, computed: Root) -> Result<bool, Par
         }
     }
     Ok(is_confirmed)
-}
-
-fn read(signing_type: SigningType, body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
-    match signing_type {
-        SigningType::Block => block::read(body, context),
-        SigningType::BlockV2 => block::read_v2(body, context),
-        SigningType::Attestation => attestation::read(body, context),
-        SigningType::VoluntaryExit => voluntary_exit::read(body, context),
-        SigningType::AggregationSlot => aggregation_slot::read(body, context),
-        SigningType::AggregateAndProof => aggregate::read(body, context, UnslashableType::AggregateAndProof),
-        SigningType::AggregateAndProofV2 => aggregate::read(body, context, UnslashableType::AggregateAndProofV2),
-        SigningType::RandaoReveal => randao_reveal::read(body, context),
-        SigningType::Deposit => deposit::read(body, context),
-        SigningType::SyncCommitteeMessage => sync_committee::read_message(body, context),
-        SigningType::SyncCommitteeSelectionProof => sync_committee::read_selection_proof(body, context),
-        SigningType::SyncCommitteeContributionAndProof => sync_committee::read_contribution(body, context),
-        SigningType::ValidatorRegistration => validator_registration::read(body, context),
-        SigningType::ExecutionPayloadBid => execution_payload_bid::read(body, context),
-        SigningType::ExecutionPayloadEnvelope => execution_payload_envelope::read(body, context),
-        SigningType::PayloadAttestationMessage => payload_attestation::read(body, context),
-        SigningType::ProposerPreferences => proposer_preferences::read(body, context),
-        SigningType::BuilderRequestAuth => builder_request_auth::read(body, context),
-        SigningType::InclusionList => inclusion_list::read(body, context),
-    }
 }
 
 /// Detects a likely cause of a parse error: the body is for a fork unknown to the network.

@@ -7,7 +7,7 @@
 use super::cursor::Cursor;
 use super::error::{Fault, ParseError};
 use super::merkle::{CHUNK_BYTES, Chunk, Tree, hash_pair, mix_in_length, uint64_chunk};
-use crate::network::Preset;
+use crate::network::{Network, Preset};
 
 /// A number that may depend on the preset.
 pub(super) type Limit = fn(&Preset) -> u64;
@@ -42,6 +42,13 @@ pub(super) enum Schema {
     ProgressiveBitlist,
     /// `ProgressiveContainer` whose positions are all active, as those of all signed types are. At most 256 fields.
     ProgressiveContainer(&'static [Field]),
+}
+
+impl Schema {
+    /// The hash tree root of the JSON value at `at`.
+    pub(super) fn root(&self, at: &Cursor<'_, '_>, network: &Network) -> Result<Chunk, ParseError> {
+        hash_tree_root(self, at, network.preset())
+    }
 }
 
 /// A field of a container: its name in JSON, and its type.

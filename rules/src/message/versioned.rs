@@ -45,10 +45,11 @@ where
 pub(super) fn schema_of(
     object: &Versioned<'_, '_>,
     slot: Slot,
-    fork_info: &ForkInfo,
+    body: &Cursor<'_, '_>,
     network: &Network,
     schema: fn(Fork) -> &'static Schema,
 ) -> Result<&'static Schema, ParseError> {
+    let fork_info = ForkInfo::read(body)?;
     let scheduled = network.fork_at_slot(slot);
     match &object.version {
         None => {

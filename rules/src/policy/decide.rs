@@ -6,7 +6,7 @@
 use super::caller::{Caller, CertificateNames, Claims};
 use super::model::{CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Rate, Role};
 use super::operation::Operation;
-use crate::message::{SignRequest, SigningType};
+use crate::message::SignRequest;
 use crate::primitives::{Address, PublicKey, Slot};
 use std::borrow::Cow;
 
@@ -165,7 +165,7 @@ impl Rights<'_> {
     pub fn admit(&self, request: &SignRequest, now: Option<Slot>) -> Result<Permission, Denial> {
         let operation = Operation::Sign(request.signing_type);
         let permission = self.decide(operation, Some(&request.public_key))?;
-        let permission = match (restricted(request.signing_type), request.particulars.fee_recipient) {
+        let permission = match (request.signing_type.names_fee_recipient(), request.particulars.fee_recipient) {
             (true, Some(fee_recipient)) => self
                 .with_key(operation, Some(&request.public_key))?
                 .find(|entitled| entitled.role.pays_to(&fee_recipient))
@@ -233,11 +233,6 @@ impl Role {
     fn pays_to(&self, fee_recipient: &Address) -> bool {
         self.fee_recipients.as_ref().is_none_or(|allowed| allowed.contains(fee_recipient))
     }
-}
-
-/// The types that name the proposer's fee recipient. Bids and payloads name the builder's.
-fn restricted(signing_type: SigningType) -> bool {
-    matches!(signing_type, SigningType::ValidatorRegistration | SigningType::ProposerPreferences)
 }
 
 impl PolicyClient {

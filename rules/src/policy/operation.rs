@@ -140,7 +140,7 @@ impl Grant {
     #[must_use]
     pub fn includes(self, operation: Operation) -> bool {
         match (self, operation) {
-            (Self::Duties, Operation::Sign(signing_type)) => is_duty(signing_type),
+            (Self::Duties, Operation::Sign(signing_type)) => signing_type.is_duty(),
             (Self::AnyKeyManager, Operation::KeyManager(_)) | (Self::AnyAdmin, Operation::Admin(_)) => true,
             (Self::One(granted), asked) => granted == asked,
             (Self::Duties, Operation::ListKeys | Operation::KeyManager(_) | Operation::Admin(_))
@@ -190,29 +190,6 @@ impl Grant {
     /// All names, for an error message.
     pub(super) fn names() -> impl Iterator<Item = &'static str> {
         GROUPS.iter().map(|(name, _)| *name).chain(Operation::all().map(Operation::name))
-    }
-}
-
-/// Not duties: an exit is irrevocable, a deposit moves money, and a registration sets the fee recipient.
-const fn is_duty(signing_type: SigningType) -> bool {
-    match signing_type {
-        SigningType::VoluntaryExit | SigningType::Deposit | SigningType::ValidatorRegistration => false,
-        SigningType::Block
-        | SigningType::BlockV2
-        | SigningType::Attestation
-        | SigningType::AggregationSlot
-        | SigningType::AggregateAndProof
-        | SigningType::AggregateAndProofV2
-        | SigningType::RandaoReveal
-        | SigningType::SyncCommitteeMessage
-        | SigningType::SyncCommitteeSelectionProof
-        | SigningType::SyncCommitteeContributionAndProof
-        | SigningType::ExecutionPayloadBid
-        | SigningType::ExecutionPayloadEnvelope
-        | SigningType::PayloadAttestationMessage
-        | SigningType::ProposerPreferences
-        | SigningType::BuilderRequestAuth
-        | SigningType::InclusionList => true,
     }
 }
 

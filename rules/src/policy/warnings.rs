@@ -36,7 +36,9 @@ impl Policy {
         if registers && role.fee_recipients.is_none() {
             warnings.push(format!("role {name} may register any fee recipient; set fee-recipients to restrict them"));
         }
-        if !registers && role.fee_recipients.is_some() && !grants(Operation::Sign(SigningType::ProposerPreferences)) {
+        let names_one =
+            SigningType::ALL.iter().any(|kind| kind.names_fee_recipient() && grants(Operation::Sign(*kind)));
+        if role.fee_recipients.is_some() && !names_one {
             warnings.push(format!("role {name} has fee-recipients, but none of its operations names one"));
         }
         if grants(Operation::Sign(SigningType::VoluntaryExit)) && role.keys == Some(KeyScope::All) {

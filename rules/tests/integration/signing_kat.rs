@@ -13,21 +13,40 @@
 )]
 
 use crate::message_support;
-use crate::message_support::{field, files, kats, network_file, parse, vectors};
+use crate::message_support::{field, files, kats, known_roots, network_file, parse, vectors};
 use consigner_rules::message::SignPath;
-use consigner_rules::{AgreedDuty, Network, ParseError, SignRequest, SigningType};
+use consigner_rules::{AgreedDuty, Moment, Network, ParseError, SignRequest, SigningType};
 use serde_json::{Value, json};
+
+#[test]
+fn every_type_has_a_known_root() {
+    let network = Network::by_name("mainnet").unwrap();
+    let mut missing = SigningType::ALL.to_vec();
+    for (name, known) in known_roots() {
+        let body = &known["request"];
+        let request = parse(body, &network).unwrap_or_else(|error| panic!("{name}: {error}"));
+        assert_eq!(request.signing_root.to_string(), field(body, "signingRoot"), "{name}");
+        assert_eq!(agreed_duty(&request), expected_duty(body, request.signing_type), "{name}");
+        let epoch = known["epoch"].as_u64().map(|epoch| Moment::Epoch { epoch, first_slot: epoch * 32 });
+        assert_eq!(request.particulars.moment, known["slot"].as_u64().map(Moment::Slot).or(epoch), "{name}");
+        let fee_recipient = known["fee_recipient"].as_str().map(|address| address.parse().unwrap());
+        assert_eq!(request.particulars.fee_recipient, fee_recipient, "{name}");
+        assert_eq!(request.signing_type.names_fee_recipient(), fee_recipient.is_some(), "{name}");
+        missing.retain(|signing_type| *signing_type != request.signing_type);
+    }
+    assert!(missing.is_empty(), "rules/tests/known-roots has no request of {missing:?}");
+}
 
 #[test]
 fn every_known_answer_is_met() {
     let Some(kats) = kats() else { return };
-    assert_eq!(kats.len(), 118);
+    assert!(kats.len() >= 118, "only {} vectors", kats.len());
     let network = Network::by_name("mainnet").unwrap();
     for kat in &kats {
         let request = parse(&kat.request, &network).unwrap_or_else(|error| panic!("{}: {error}", kat.name));
         assert_eq!(request.signing_root.to_string(), kat.signing_root, "{}", kat.name);
         assert_eq!(request.signing_type.name(), field(&kat.request, "type"), "{}", kat.name);
-        assert_eq!(request.path, expected_path(&kat.request, request.signing_type), "{}", kat.name);
+        assert_eq!(agreed_duty(&request), expected_duty(&kat.request, request.signing_type), "{}", kat.name);
         let claimed = kat.request.pointer("/fork_info/genesis_validators_root").and_then(Value::as_str);
         assert_eq!(request.genesis_validators_root.map(|root| root.to_string()).as_deref(), claimed, "{}", kat.name);
     }
@@ -176,7 +195,17 @@ fn an_attestation_is_understood_quickly() {
     assert!(each < std::time::Duration::from_millis(2), "{each:?}");
 }
 
-fn expected_path(body: &Value, signing_type: SigningType) -> SignPath {
+fn agreed_duty(request: &SignRequest) -> Option<AgreedDuty> {
+    match &request.path {
+        SignPath::Agreed(duty) => Some(*duty),
+        SignPath::Local(kind) => {
+            assert_eq!(SigningType::from(*kind), request.signing_type);
+            None
+        }
+    }
+}
+
+fn expected_duty(body: &Value, signing_type: SigningType) -> Option<AgreedDuty> {
     let number = |pointer: &str| body.pointer(pointer).unwrap().as_str().unwrap().parse().unwrap();
     let block = |name: &str| {
         ["block", "block_header"]
@@ -190,17 +219,15 @@ fn expected_path(body: &Value, signing_type: SigningType) -> SignPath {
             .unwrap()
     };
     match signing_type {
-        SigningType::Block | SigningType::BlockV2 => {
-            SignPath::Agreed(AgreedDuty::Block { slot: block("/beacon_block") })
-        }
-        SigningType::Attestation => SignPath::Agreed(AgreedDuty::Attestation {
+        SigningType::Block | SigningType::BlockV2 => Some(AgreedDuty::Block { slot: block("/beacon_block") }),
+        SigningType::Attestation => Some(AgreedDuty::Attestation {
             source_epoch: number("/attestation/source/epoch"),
             target_epoch: number("/attestation/target/epoch"),
         }),
-        SigningType::VoluntaryExit => SignPath::Agreed(AgreedDuty::VoluntaryExit {
+        SigningType::VoluntaryExit => Some(AgreedDuty::VoluntaryExit {
             epoch: number("/voluntary_exit/epoch"),
             validator_index: number("/voluntary_exit/validator_index"),
         }),
-        _ => SignPath::Local(message_support::unslashable_kind(signing_type)),
+        _ => None,
     }
 }

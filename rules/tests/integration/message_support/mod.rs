@@ -3,10 +3,9 @@
 //! The vectors are outside the repository, in `$CONSIGNER_VECTORS` or else in `../shared/vectors`.
 #![allow(dead_code, reason = "each test file uses its part")]
 
-use consigner_rules::permit::UnslashableType;
-use consigner_rules::{Network, ParseError, PublicKey, SignRequest, SigningType};
+use consigner_rules::{Network, ParseError, PublicKey, SignRequest};
 use serde_json::Value;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 /// An arbitrary key; parsing ignores it.
 pub const PUBLIC_KEY: PublicKey = PublicKey([0xaa; 48]);
@@ -30,14 +29,22 @@ pub fn vectors() -> Option<PathBuf> {
 
 /// All JSON files of a folder of the vectors, by name.
 pub fn files(folder: &str) -> Option<Vec<(String, Value)>> {
-    let mut paths: Vec<_> =
-        std::fs::read_dir(vectors()?.join(folder)).unwrap().map(|entry| entry.unwrap().path()).collect();
+    Some(json_files(&vectors()?.join(folder)))
+}
+
+/// The files of `tests/known-roots`, by name. They are in the repository, so their tests are never skipped.
+pub fn known_roots() -> Vec<(String, Value)> {
+    json_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/known-roots"))
+}
+
+fn json_files(folder: &Path) -> Vec<(String, Value)> {
+    let mut paths: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.sort();
     let read = |path: PathBuf| {
         let name = path.file_stem().unwrap().to_str().unwrap().to_owned();
         (name, serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap())
     };
-    Some(paths.into_iter().map(read).collect())
+    paths.into_iter().map(read).collect()
 }
 
 pub fn kats() -> Option<Vec<Kat>> {
@@ -64,30 +71,6 @@ pub fn parse(body: &Value, network: &Network) -> Result<SignRequest, ParseError>
 pub fn flip_last_digit(root: &str) -> String {
     let (head, last) = root.split_at(root.len() - 1);
     format!("{head}{}", if last == "0" { "1" } else { "0" })
-}
-
-pub fn unslashable_kind(signing_type: SigningType) -> UnslashableType {
-    use UnslashableType as Kind;
-    [
-        Kind::AggregationSlot,
-        Kind::AggregateAndProof,
-        Kind::AggregateAndProofV2,
-        Kind::RandaoReveal,
-        Kind::Deposit,
-        Kind::SyncCommitteeMessage,
-        Kind::SyncCommitteeSelectionProof,
-        Kind::SyncCommitteeContributionAndProof,
-        Kind::ValidatorRegistration,
-        Kind::ExecutionPayloadBid,
-        Kind::ExecutionPayloadEnvelope,
-        Kind::PayloadAttestationMessage,
-        Kind::ProposerPreferences,
-        Kind::BuilderRequestAuth,
-        Kind::InclusionList,
-    ]
-    .into_iter()
-    .find(|kind| SigningType::from(*kind) == signing_type)
-    .expect("slashable types are not asked for")
 }
 
 /// JSON pointers to everything nested in a value.

@@ -2,28 +2,23 @@
 //!
 //! The one body that may be large: megabytes of transactions.
 
-use super::containers::{ADDRESS, BYTES32, BYTES48, SIGNATURE, TRANSACTIONS, UINT64};
-use super::cursor::Cursor;
-use super::domain::DomainType;
-use super::error::ParseError;
-use super::reader::{Context, Message};
-use super::schema::{Field, Schema};
-use super::signing_type::UnslashableType;
-use super::versioned::unwrap;
-use crate::network::Fork;
+use super::execution_payload_bid::DOMAIN_BEACON_BUILDER;
+use crate::message::containers::{ADDRESS, BYTES32, BYTES48, SIGNATURE, TRANSACTIONS, UINT64};
+use crate::message::cursor::Cursor;
+use crate::message::error::ParseError;
+use crate::message::reader::Message;
+use crate::message::schema::{Field, Schema};
+use crate::message::versioned::unwrap;
+use crate::network::{Fork, Network};
 
 /// Gloas and Heze share the shape, so the version only has to be one with envelopes.
-pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
+pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let payload = body.field("execution_payload_envelope")?;
     let object = unwrap(&payload, Fork::Gloas)?;
     // The envelope itself has no slot; the payload's is that of the block.
     let slot = object.data.field("payload")?.field("slot_number")?.uint64()?;
-    let object_root = context.hash(&ENVELOPE, &object.data)?;
-    let fork_info = context.fork_info(body)?;
-    let epoch = context.network.epoch_at_slot(slot);
-    Ok(Message::on_chain(object_root, DomainType::BEACON_BUILDER, epoch, &fork_info)
-        .for_slot(slot)
-        .local(UnslashableType::ExecutionPayloadEnvelope))
+    let object_root = ENVELOPE.root(&object.data, network)?;
+    Message::at_slot(object_root, DOMAIN_BEACON_BUILDER, slot, body, network)
 }
 
 /// Consensus specification, bellatrix: `MAX_EXTRA_DATA_BYTES`, equal in all presets.

@@ -1,24 +1,23 @@
 //! `AGGREGATE_AND_PROOF` and `AGGREGATE_AND_PROOF_V2`: either shape, bare or `{version, data}`, for either type.
 
-use super::containers::{ATTESTATION, ATTESTATION_DATA, SIGNATURE, UINT64};
-use super::cursor::Cursor;
-use super::domain::DomainType;
-use super::error::ParseError;
-use super::reader::{Context, Message};
-use super::schema::{Field, Limit, Schema};
-use super::signing_type::UnslashableType;
-use super::versioned::{schema_of, unwrap};
-use crate::network::Fork;
+use crate::message::containers::{ATTESTATION, ATTESTATION_DATA, SIGNATURE, UINT64};
+use crate::message::cursor::Cursor;
+use crate::message::domain::DomainType;
+use crate::message::error::ParseError;
+use crate::message::reader::Message;
+use crate::message::schema::{Field, Limit, Schema};
+use crate::message::versioned::{schema_of, unwrap};
+use crate::network::{Fork, Network};
 
-pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>, kind: UnslashableType) -> Result<Message, ParseError> {
+const DOMAIN_AGGREGATE_AND_PROOF: DomainType = DomainType([0x06, 0, 0, 0]);
+
+pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let payload = body.field("aggregate_and_proof")?;
     let object = unwrap(&payload, Fork::Phase0)?;
     let slot = object.data.field("aggregate")?.field("data")?.field("slot")?.uint64()?;
-    let fork_info = context.fork_info(body)?;
-    let schema = schema_of(&object, slot, &fork_info, context.network, schema)?;
-    let object_root = context.hash(schema, &object.data)?;
-    let epoch = context.network.epoch_at_slot(slot);
-    Ok(Message::on_chain(object_root, DomainType::AGGREGATE_AND_PROOF, epoch, &fork_info).for_slot(slot).local(kind))
+    let schema = schema_of(&object, slot, body, network, schema)?;
+    let object_root = schema.root(&object.data, network)?;
+    Message::at_slot(object_root, DOMAIN_AGGREGATE_AND_PROOF, slot, body, network)
 }
 
 /// Electra joined the committees of a slot (EIP-7549); Gloas made the attestation progressive (EIP-7688).

@@ -1,26 +1,23 @@
 //! `EXECUTION_PAYLOAD_BID` (Gloas): what a builder offers for a slot.
 
-use super::containers::{ADDRESS, BYTES32, BYTES48, UINT64};
-use super::cursor::Cursor;
-use super::domain::DomainType;
-use super::error::ParseError;
-use super::reader::{Context, Message};
-use super::schema::{Field, Schema};
-use super::signing_type::UnslashableType;
-use super::versioned::{schema_of, unwrap};
-use crate::network::Fork;
+use crate::message::containers::{ADDRESS, BYTES32, BYTES48, UINT64};
+use crate::message::cursor::Cursor;
+use crate::message::domain::DomainType;
+use crate::message::error::ParseError;
+use crate::message::reader::Message;
+use crate::message::schema::{Field, Schema};
+use crate::message::versioned::{schema_of, unwrap};
+use crate::network::{Fork, Network};
 
-pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
+pub(super) const DOMAIN_BEACON_BUILDER: DomainType = DomainType([0x0B, 0, 0, 0]);
+
+pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let payload = body.field("execution_payload_bid")?;
     let object = unwrap(&payload, Fork::Gloas)?;
     let slot = object.data.field("slot")?.uint64()?;
-    let fork_info = context.fork_info(body)?;
-    let schema = schema_of(&object, slot, &fork_info, context.network, schema)?;
-    let object_root = context.hash(schema, &object.data)?;
-    let epoch = context.network.epoch_at_slot(slot);
-    Ok(Message::on_chain(object_root, DomainType::BEACON_BUILDER, epoch, &fork_info)
-        .for_slot(slot)
-        .local(UnslashableType::ExecutionPayloadBid))
+    let schema = schema_of(&object, slot, body, network, schema)?;
+    let object_root = schema.root(&object.data, network)?;
+    Message::at_slot(object_root, DOMAIN_BEACON_BUILDER, slot, body, network)
 }
 
 /// Heze added the inclusion list bits. Before Gloas there are no bids; a bare one is read as the first shape.

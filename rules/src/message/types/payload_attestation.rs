@@ -1,30 +1,27 @@
 //! `PAYLOAD_ATTESTATION_MESSAGE` (Gloas): a payload timeliness vote. Not slashable.
 
-use super::containers::{BOOL, BYTES32, UINT64};
-use super::cursor::Cursor;
-use super::domain::DomainType;
-use super::error::ParseError;
-use super::reader::{Context, Message};
-use super::schema::{Field, Schema};
-use super::signing_type::UnslashableType;
-use super::versioned::unwrap;
-use crate::network::Fork;
+use crate::message::containers::{BOOL, BYTES32, UINT64};
+use crate::message::cursor::Cursor;
+use crate::message::domain::DomainType;
+use crate::message::error::ParseError;
+use crate::message::reader::Message;
+use crate::message::schema::{Field, Schema};
+use crate::message::versioned::unwrap;
+use crate::network::{Fork, Network};
+
+const DOMAIN_PTC_ATTESTER: DomainType = DomainType([0x0C, 0, 0, 0]);
 
 /// Field names used by the remote-signing API, by Lighthouse, and by Grandine and older Lodestar. The first present
 /// wins.
 const KEYS: [&str; 3] = ["payload_attestation_message", "payload_attestation_data", "payload_attestation"];
 
-pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
+pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, ParseError> {
     let is_given = |key: &&'static str| body.optional(key).is_ok_and(|payload| payload.is_some());
     let payload = body.field(KEYS.into_iter().find(is_given).unwrap_or(KEYS[0]))?;
     let object = unwrap(&payload, Fork::Gloas)?;
     let slot = object.data.field("slot")?.uint64()?;
-    let object_root = context.hash(&PAYLOAD_ATTESTATION_DATA, &object.data)?;
-    let fork_info = context.fork_info(body)?;
-    let epoch = context.network.epoch_at_slot(slot);
-    Ok(Message::on_chain(object_root, DomainType::PTC_ATTESTER, epoch, &fork_info)
-        .for_slot(slot)
-        .local(UnslashableType::PayloadAttestationMessage))
+    let object_root = PAYLOAD_ATTESTATION_DATA.root(&object.data, network)?;
+    Message::at_slot(object_root, DOMAIN_PTC_ATTESTER, slot, body, network)
 }
 
 static PAYLOAD_ATTESTATION_DATA: Schema = Schema::Container(&[

@@ -3,24 +3,28 @@
 //! A header has the same root as its block, so it is accepted for every version. As in Web3Signer, a full block is
 //! accepted only for PHASE0 and ALTAIR.
 
-use super::containers::{ATTESTATION, ATTESTATION_DATA, BEACON_BLOCK_HEADER, BYTES32, BYTES48, COMMITTEE, SIGNATURE};
-use super::containers::{UINT64, VOLUNTARY_EXIT};
-use super::cursor::Cursor;
-use super::domain::DomainType;
-use super::error::{Fault, ParseError};
-use super::json::clip;
-use super::reader::{Context, Message};
-use super::schema::{Field, Schema};
-use crate::network::Fork;
+use crate::message::containers::{
+    ATTESTATION, ATTESTATION_DATA, BEACON_BLOCK_HEADER, BYTES32, BYTES48, COMMITTEE, SIGNATURE,
+};
+use crate::message::containers::{UINT64, VOLUNTARY_EXIT};
+use crate::message::cursor::Cursor;
+use crate::message::domain::DomainType;
+use crate::message::error::{Fault, ParseError};
+use crate::message::json::clip;
+use crate::message::reader::Message;
+use crate::message::schema::{Field, Schema};
+use crate::network::{Fork, Network};
 use crate::slashing::AgreedDuty;
 
+const DOMAIN_BEACON_PROPOSER: DomainType = DomainType([0x00, 0, 0, 0]);
+
 /// Reads `BLOCK`, which is always a phase 0 block.
-pub(super) fn read(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
-    message(body, &body.field("block")?, &PHASE0_BLOCK, context)
+pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<(Message, AgreedDuty), ParseError> {
+    message(body, &body.field("block")?, &PHASE0_BLOCK, network)
 }
 
 /// Reads `BLOCK_V2`, which carries its version.
-pub(super) fn read_v2(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Message, ParseError> {
+pub(super) fn read_v2(body: &Cursor<'_, '_>, network: &Network) -> Result<(Message, AgreedDuty), ParseError> {
     let payload = body.field("beacon_block")?;
     let full = match version(&payload.field("version")?)? {
         Fork::Phase0 => Some(&PHASE0_BLOCK),
@@ -29,13 +33,13 @@ pub(super) fn read_v2(body: &Cursor<'_, '_>, context: &Context<'_>) -> Result<Me
     };
     let header = payload.optional("block_header")?;
     let Some(schema) = full else {
-        return message(body, &payload.field("block_header")?, &BEACON_BLOCK_HEADER, context);
+        return message(body, &payload.field("block_header")?, &BEACON_BLOCK_HEADER, network);
     };
     match (header, payload.optional("block")?) {
         // Ambiguous: the sender may have checked either of the two.
         (Some(header), Some(_)) => Err(header.fault(Fault::Both("block"))),
-        (Some(header), None) => message(body, &header, &BEACON_BLOCK_HEADER, context),
-        (None, _) => message(body, &payload.field("block")?, schema, context),
+        (Some(header), None) => message(body, &header, &BEACON_BLOCK_HEADER, network),
+        (None, _) => message(body, &payload.field("block")?, schema, network),
     }
 }
 
@@ -54,15 +58,12 @@ fn message(
     body: &Cursor<'_, '_>,
     block: &Cursor<'_, '_>,
     schema: &Schema,
-    context: &Context<'_>,
-) -> Result<Message, ParseError> {
+    network: &Network,
+) -> Result<(Message, AgreedDuty), ParseError> {
     let slot = block.field("slot")?.uint64()?;
-    let object_root = context.hash(schema, block)?;
-    let fork_info = context.fork_info(body)?;
-    let epoch = context.network.epoch_at_slot(slot);
-    Ok(Message::on_chain(object_root, DomainType::BEACON_PROPOSER, epoch, &fork_info)
-        .for_slot(slot)
-        .agreed(AgreedDuty::Block { slot }))
+    let object_root = schema.root(block, network)?;
+    let message = Message::at_slot(object_root, DOMAIN_BEACON_PROPOSER, slot, body, network)?;
+    Ok((message, AgreedDuty::Block { slot }))
 }
 
 /// Operations of a phase 0 or altair block; equal in all presets.
