@@ -14,7 +14,7 @@ mod write;
 mod tests;
 
 use crate::command::HistoryImport;
-use crate::primitives::{Epoch, HexError, PublicKey, Root, Slot};
+use crate::primitives::{Epoch, PublicKey, Root, Slot};
 pub use complete::{Complete, add_change, add_history};
 pub use report::{ValidatorReport, Warning};
 use std::collections::BTreeMap;
@@ -73,29 +73,9 @@ pub enum InterchangeError {
     /// Not JSON, or a field occurs twice in one object.
     #[error("the interchange file is not valid JSON in UTF-8")]
     Json(#[source] serde_json::Error),
-    /// Larger than [`FILE_BYTES_MAX`].
-    #[error("the interchange file has {bytes} bytes, more than {FILE_BYTES_MAX}; split it by validators")]
-    TooLarge {
-        /// Size of the file.
-        bytes: usize,
-    },
-    /// Another format version.
-    #[error(
-        "metadata.interchange_format_version: version {found} is not supported, only \"{FORMAT_VERSION}\"; export the \
-         history again with a current release of the other signer"
-    )]
-    Version {
-        /// The version that the file claims.
-        found: String,
-    },
-    /// A field is missing or violates EIP-3076.
-    #[error("{path}: {problem}")]
-    Field {
-        /// Where, e.g. `data[1].signed_blocks[0].slot`.
-        path: String,
-        /// The problem.
-        problem: Problem,
-    },
+    /// The file is too large, has another version, or violates EIP-3076.
+    #[error("{0}")]
+    Invalid(String),
     /// The file is about another chain.
     #[error(
         "metadata.genesis_validators_root: the file belongs to the chain {found}, this cluster signs for {expected}"
@@ -106,42 +86,6 @@ pub enum InterchangeError {
         /// Genesis validators root of the cluster.
         expected: Root,
     },
-}
-
-/// What is wrong with one field.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-pub enum Problem {
-    /// The field is absent.
-    #[error("missing")]
-    Missing,
-    /// A list is absent, and an unknown field may hold its records.
-    #[error(
-        "missing, and the field \"{found}\" is not known: rename that if it holds these records, or else remove it"
-    )]
-    Misnamed {
-        /// The name of the unknown field, shortened.
-        found: String,
-    },
-    /// A key manager's response reports a failed deletion.
-    #[error("the other signer could not delete this key and may still sign with it: repeat the deletion there")]
-    NotDeleted,
-    /// The field has another JSON type.
-    #[error("expected {expected}, got {found}")]
-    Type {
-        /// What EIP-3076 asks for.
-        expected: &'static str,
-        /// The JSON type found.
-        found: &'static str,
-    },
-    /// Text that is not a 64-bit number.
-    #[error("expected a decimal number from 0 to {}, got \"{found}\"", u64::MAX)]
-    Number {
-        /// The text, shortened.
-        found: String,
-    },
-    /// Text that is not hexadecimal of the right length.
-    #[error("{0}")]
-    Hex(HexError),
 }
 
 impl Interchange {

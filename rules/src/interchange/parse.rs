@@ -1,7 +1,7 @@
 //! Parses and validates an [`Interchange`]; reports the first error with its path.
 
 use super::raw::{self, Decimal, Given, List, Scalar};
-use super::{FILE_BYTES_MAX, FORMAT_VERSION, Interchange, InterchangeError, Problem, SignedAttestation, SignedBlock};
+use super::{FILE_BYTES_MAX, FORMAT_VERSION, Interchange, InterchangeError, SignedAttestation, SignedBlock};
 use crate::primitives::{HexError, Root, decode_fixed};
 use std::fmt;
 use std::str::FromStr;
@@ -18,7 +18,10 @@ impl Interchange {
     pub fn parse(text: impl AsRef<[u8]>) -> Result<Self, InterchangeError> {
         let text = text.as_ref();
         if text.len() > FILE_BYTES_MAX {
-            return Err(InterchangeError::TooLarge { bytes: text.len() });
+            return Err(InterchangeError::Invalid(format!(
+                "the interchange file has {} bytes, more than {FILE_BYTES_MAX}; split it by validators",
+                text.len()
+            )));
         }
         // Windows editors prepend a byte-order mark.
         let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
@@ -77,7 +80,9 @@ fn check_deleted(data: &Given<List<raw::Validator>>) -> Result<(), InterchangeEr
         Given::Value(_) | Given::Missing | Given::Null | Given::Other(_) => false,
     };
     match keys.iter().position(has_failed) {
-        Some(index) => Err(Path::Root.field("data").index(index).refuse(Problem::NotDeleted)),
+        Some(index) => Err(Path::Root.field("data").index(index).refuse(
+            "the other signer could not delete this key and may still sign with it: repeat the deletion there",
+        )),
         None => Ok(()),
     }
 }
@@ -91,7 +96,11 @@ fn metadata(given: Given<raw::Metadata>, path: &Path<'_>) -> Result<Root, Interc
         Scalar::Number(number) => number.to_string(),
     };
     if found != FORMAT_VERSION {
-        return Err(InterchangeError::Version { found: format!("\"{}\"", shorten(&found)) });
+        return Err(version.refuse(format!(
+            "version \"{}\" is not supported, only \"{FORMAT_VERSION}\"; export the history again with a current release \
+             of the other signer",
+            shorten(&found)
+        )));
     }
     hex(metadata.genesis_validators_root, &path.field("genesis_validators_root"), "32 bytes as hexadecimal text")
 }
@@ -99,9 +108,9 @@ fn metadata(given: Given<raw::Metadata>, path: &Path<'_>) -> Result<Root, Interc
 fn require<T>(given: Given<T>, path: &Path<'_>, expected: &'static str) -> Result<T, InterchangeError> {
     match given {
         Given::Value(value) => Ok(value),
-        Given::Missing => Err(path.refuse(Problem::Missing)),
-        Given::Null => Err(path.refuse(Problem::Type { expected, found: "null" })),
-        Given::Other(found) => Err(path.refuse(Problem::Type { expected, found })),
+        Given::Missing => Err(path.refuse("missing")),
+        Given::Null => Err(path.mistyped(expected, "null")),
+        Given::Other(found) => Err(path.mistyped(expected, found)),
     }
 }
 
@@ -110,14 +119,19 @@ fn require<T>(given: Given<T>, path: &Path<'_>, expected: &'static str) -> Resul
 fn list<T>(given: Given<List<T>>, path: &Path<'_>, unknown: Option<&str>) -> Result<Vec<Given<T>>, InterchangeError> {
     match (given, unknown) {
         (Given::Null, _) | (Given::Missing, None) => Ok(Vec::new()),
-        (Given::Missing, Some(name)) => Err(path.refuse(Problem::Misnamed { found: shorten(name) })),
+        (Given::Missing, Some(name)) => Err(path.refuse(format!(
+            "missing, and the field \"{}\" is unknown: rename it if it holds these records, or else remove it",
+            shorten(name)
+        ))),
         (given, _) => require(given, path, "an array").map(|list| list.0),
     }
 }
 
 fn number(given: Given<Decimal>, path: &Path<'_>) -> Result<u64, InterchangeError> {
     let Decimal(number) = require(given, path, "a decimal number as text")?;
-    number.map_err(|text| path.refuse(Problem::Number { found: shorten(&text) }))
+    number.map_err(|text| {
+        path.refuse(format!("expected a decimal number from 0 to {}, got \"{}\"", u64::MAX, shorten(&text)))
+    })
 }
 
 fn hex<T>(given: Given<Scalar>, path: &Path<'_>, expected: &'static str) -> Result<T, InterchangeError>
@@ -125,8 +139,8 @@ where
     T: FromStr<Err = HexError>,
 {
     match require(given, path, expected)? {
-        Scalar::Text(text) => text.parse().map_err(|error| path.refuse(Problem::Hex(error))),
-        Scalar::Number(_) => Err(path.refuse(Problem::Type { expected, found: "a number" })),
+        Scalar::Text(text) => text.parse().map_err(|error: HexError| path.refuse(error)),
+        Scalar::Number(_) => Err(path.mistyped(expected, "a number")),
     }
 }
 
@@ -144,7 +158,7 @@ fn signing_root(
     let expected = "hexadecimal text or null";
     let text = match require(given, &path, expected)? {
         Scalar::Text(text) => text,
-        Scalar::Number(_) => return Err(path.refuse(Problem::Type { expected, found: "a number" })),
+        Scalar::Number(_) => return Err(path.mistyped(expected, "a number")),
     };
     match decode_fixed(&text) {
         Ok(bytes) => Ok(Some(Root(bytes))),
@@ -152,7 +166,7 @@ fn signing_root(
             *unusable += 1;
             Ok(None)
         }
-        Err(HexError::Length { .. } | HexError::Digit) => Err(path.refuse(Problem::Hex(HexError::Digit))),
+        Err(HexError::Length { .. } | HexError::Digit) => Err(path.refuse(HexError::Digit)),
     }
 }
 
@@ -180,8 +194,12 @@ impl Path<'_> {
         Path::Index(self, index)
     }
 
-    fn refuse(&self, problem: Problem) -> InterchangeError {
-        InterchangeError::Field { path: self.to_string(), problem }
+    fn refuse(&self, problem: impl fmt::Display) -> InterchangeError {
+        InterchangeError::Invalid(format!("{self}: {problem}"))
+    }
+
+    fn mistyped(&self, expected: &str, found: &str) -> InterchangeError {
+        self.refuse(format!("expected {expected}, got {found}"))
     }
 }
 

@@ -168,8 +168,8 @@ fn only_version_5_is_read() {
     for (version, found) in [(r#""4""#, "\"4\""), (r#""6""#, "\"6\""), ("4", "\"4\""), (r#""5.0""#, "\"5.0\"")] {
         let text = format!(r#"{{"metadata":{{"interchange_format_version":{version}}},"data":[]}}"#);
         let error = Interchange::parse(text).unwrap_err();
-        assert!(matches!(&error, InterchangeError::Version { found: named } if named == found), "{error}");
-        assert!(error.to_string().contains("only \"5\""), "{error}");
+        let expected = format!("metadata.interchange_format_version: version {found} is not supported, only \"5\"");
+        assert!(error.to_string().starts_with(&expected), "{error}");
     }
     let number = file("[]").replace(r#":"5""#, ":5");
     assert!(Interchange::parse(number).is_ok(), "the version as a number is the same version");

@@ -2,10 +2,12 @@
 //!
 //! The path is a linked list on the stack and is formatted only on error.
 
-use super::error::{Fault, ParseError};
+use super::error::ParseError;
 use super::json::{Json, clip};
 use super::merkle::{CHUNK_BYTES, Chunk};
 use std::fmt::Write;
+
+const NOT_HEXADECIMAL: &str = "expected hexadecimal, two digits per byte";
 
 /// A value and its path.
 #[derive(Clone, Copy)]
@@ -25,12 +27,7 @@ impl<'j> Cursor<'j, '_> {
     /// The whole body.
     pub(super) fn top(json: &'j Json<'j>) -> Result<Self, ParseError> {
         let top = Cursor { json, parent: None, step: Step::Field("body") };
-        match json {
-            Json::Object(_) => Ok(top),
-            Json::Null | Json::Bool(_) | Json::Integer(_) | Json::OtherNumber | Json::Text(_) | Json::Array(_) => {
-                Err(top.shape("an object"))
-            }
-        }
+        if matches!(json, Json::Object(_)) { Ok(top) } else { Err(top.shape("an object")) }
     }
 }
 
@@ -42,7 +39,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
     {
         match self.optional(name)? {
             Some(cursor) => Ok(cursor),
-            None => Err(Cursor { json: self.json, parent: Some(self), step: Step::Field(name) }.fault(Fault::Missing)),
+            None => Err(Cursor { json: self.json, parent: Some(self), step: Step::Field(name) }.error("missing")),
         }
     }
 
@@ -72,22 +69,12 @@ impl<'j, 'p> Cursor<'j, 'p> {
 
     /// A string.
     pub(super) fn text(&self) -> Result<&'j str, ParseError> {
-        match self.json {
-            Json::Text(text) => Ok(text),
-            Json::Null | Json::Bool(_) | Json::Integer(_) | Json::OtherNumber | Json::Array(_) | Json::Object(_) => {
-                Err(self.shape("a string"))
-            }
-        }
+        if let Json::Text(text) = self.json { Ok(text) } else { Err(self.shape("a string")) }
     }
 
     /// `true` or `false`.
     pub(super) fn boolean(&self) -> Result<bool, ParseError> {
-        match self.json {
-            Json::Bool(value) => Ok(*value),
-            Json::Null | Json::Text(_) | Json::Integer(_) | Json::OtherNumber | Json::Array(_) | Json::Object(_) => {
-                Err(self.shape("true or false"))
-            }
-        }
+        if let Json::Bool(value) = self.json { Ok(*value) } else { Err(self.shape("true or false")) }
     }
 
     /// A 64-bit number: a decimal string, or a plain JSON number, which some clients write.
@@ -100,7 +87,9 @@ impl<'j, 'p> Cursor<'j, 'p> {
         let digits = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
         match text.parse() {
             Ok(value) if digits => Ok(value),
-            Ok(_) | Err(_) => Err(self.fault(Fault::Uint64(clip(text).into_owned()))),
+            Ok(_) | Err(_) => {
+                Err(self.error(format!("expected a decimal number below 2^64 (as a string), found \"{}\"", clip(text))))
+            }
         }
     }
 
@@ -110,7 +99,9 @@ impl<'j, 'p> Cursor<'j, 'p> {
             return Ok(super::merkle::uint64_chunk(*value));
         }
         let text = self.text()?;
-        parse_uint256(text).ok_or_else(|| self.fault(Fault::Uint256(clip(text).into_owned())))
+        parse_uint256(text).ok_or_else(|| {
+            self.error(format!("expected a decimal number below 2^256 (as a string), found \"{}\"", clip(text)))
+        })
     }
 
     /// The digits of a hexadecimal string, without the prefix.
@@ -118,14 +109,14 @@ impl<'j, 'p> Cursor<'j, 'p> {
         let text = self.text()?;
         // Like Web3Signer, accept hexadecimal without the prefix.
         let digits = text.strip_prefix("0x").or_else(|| text.strip_prefix("0X")).unwrap_or(text).as_bytes();
-        if digits.len().is_multiple_of(2) { Ok(digits) } else { Err(self.fault(Fault::Hexadecimal)) }
+        if digits.len().is_multiple_of(2) { Ok(digits) } else { Err(self.error(NOT_HEXADECIMAL)) }
     }
 
     /// Exactly `N` bytes of hexadecimal.
     pub(super) fn bytes<const N: usize>(&self) -> Result<[u8; N], ParseError> {
         let digits = self.hex_digits()?;
         if digits.len() != 2 * N {
-            return Err(self.fault(Fault::Length { expected: N as u64, found: digits.len() as u64 / 2 }));
+            return Err(self.error(format!("expected {N} bytes, found {}", digits.len() / 2)));
         }
         let mut bytes = [0_u8; N];
         self.decode(digits, &mut bytes)?;
@@ -134,14 +125,19 @@ impl<'j, 'p> Cursor<'j, 'p> {
 
     /// Decodes this field's digits into a buffer of half their length.
     pub(super) fn decode(&self, digits: &[u8], bytes: &mut [u8]) -> Result<(), ParseError> {
-        hex::decode_to_slice(digits, bytes).map_err(|_| self.fault(Fault::Hexadecimal))
+        hex::decode_to_slice(digits, bytes).map_err(|_| self.error(NOT_HEXADECIMAL))
     }
 
     /// An error at this path.
-    pub(super) fn fault(&self, fault: Fault) -> ParseError {
+    pub(super) fn error(&self, problem: impl Into<String>) -> ParseError {
         let mut path = String::new();
         self.write_path(&mut path);
-        ParseError::Field { path, fault }
+        ParseError::Field { path, problem: problem.into() }
+    }
+
+    /// An error for a text that is none of the `known` names.
+    pub(super) fn unknown(&self, what: &str, found: &str, known: impl Iterator<Item = &'static str>) -> ParseError {
+        self.error(format!("unknown {what} \"{}\"; expected one of {}", clip(found), Vec::from_iter(known).join(", ")))
     }
 
     /// An error for an unexpected JSON type at this path.
@@ -154,7 +150,7 @@ impl<'j, 'p> Cursor<'j, 'p> {
             Json::Array(_) => "an array",
             Json::Object(_) => "an object",
         };
-        self.fault(Fault::Shape { expected, found })
+        self.error(format!("expected {expected}, found {found}"))
     }
 
     fn write_path(&self, path: &mut String) {

@@ -25,7 +25,7 @@ mod versioned;
 #[cfg(test)]
 mod tests;
 
-pub use error::{Fault, ParseError};
+pub use error::ParseError;
 pub use particulars::{Moment, Particulars};
 pub use request::{SignRequest, Unslashable};
 pub use types::{Priority, SignPath, SigningType, UnslashableType};

@@ -6,7 +6,7 @@
 use super::cursor::Cursor;
 use super::domain::{self, ForkInfo};
 use super::error::ParseError;
-use super::json::{Json, clip};
+use super::json::Json;
 use super::particulars::Particulars;
 use super::reader::Message;
 use super::types::{SignPath, SigningType, UnslashableType};
@@ -50,7 +50,7 @@ impl SignRequest {
     pub fn parse(public_key: PublicKey, body: &[u8], network: &Network) -> Result<Self, ParseError> {
         let json = Json::read(body)?;
         let body = Cursor::top(&json)?;
-        let signing_type = signing_type(body.field("type")?.text()?)?;
+        let signing_type = signing_type(&body.field("type")?)?;
         let (message, path) =
             signing_type.read(&body, network).map_err(|error| unknown_fork(&body, network).unwrap_or(error))?;
         let signing_root = domain::signing_root(&message.object_root, &message.domain);
@@ -78,14 +78,13 @@ impl SignRequest {
     }
 }
 
-fn signing_type(text: &str) -> Result<SigningType, ParseError> {
-    if text.eq_ignore_ascii_case(BLS_TO_EXECUTION_CHANGE) {
+fn signing_type(at: &Cursor<'_, '_>) -> Result<SigningType, ParseError> {
+    let name = at.text()?;
+    if name.eq_ignore_ascii_case(BLS_TO_EXECUTION_CHANGE) {
         return Err(ParseError::BlsToExecutionChange);
     }
-    SigningType::by_name(text).ok_or_else(|| ParseError::UnknownType {
-        found: clip(text).into_owned(),
-        known: SigningType::ALL.iter().map(|known| known.name()).collect::<Vec<_>>().join(", "),
-    })
+    let known = SigningType::ALL.iter().map(|known| known.name());
+    SigningType::by_name(name).ok_or_else(|| at.unknown("signing type", name, known))
 }
 
 /// Compares the client's root, under either field name, with the computed one. Returns `false` if it sent none.

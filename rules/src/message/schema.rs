@@ -5,7 +5,7 @@
 //! (containers), used from Gloas on (EIP-7688).
 
 use super::cursor::Cursor;
-use super::error::{Fault, ParseError};
+use super::error::ParseError;
 use super::merkle::{CHUNK_BYTES, Chunk, Tree, hash_pair, mix_in_length, uint64_chunk};
 use crate::network::{Network, Preset};
 
@@ -129,7 +129,7 @@ fn list_root(element: &Schema, limit: Option<u64>, at: &Cursor<'_, '_>, preset: 
 fn vector_root(element: &Schema, length: u64, at: &Cursor<'_, '_>, preset: &Preset) -> Result<Chunk, ParseError> {
     let elements = at.elements()?;
     if elements.len() as u64 != length {
-        return Err(at.fault(Fault::Elements { expected: length, found: elements.len() as u64 }));
+        return Err(at.error(format!("expected {length} elements, found {}", elements.len())));
     }
     let mut tree = Tree::bounded(length);
     for item in elements {
@@ -163,7 +163,7 @@ fn bitvector_root(at: &Cursor<'_, '_>, bits: u64) -> Result<Chunk, ParseError> {
     check_length(at, bits.div_ceil(8), digits)?;
     let used_in_last = bits % 8;
     if used_in_last > 0 && last_byte(at, digits)? >> used_in_last != 0 {
-        return Err(at.fault(Fault::Padding(bits)));
+        return Err(at.error(format!("bits beyond the length of {bits} bits are set")));
     }
     let mut tree = Tree::bounded(bits.div_ceil(CHUNK_BITS));
     push_bytes(&mut tree, at, digits)?;
@@ -174,7 +174,9 @@ fn bitvector_root(at: &Cursor<'_, '_>, bits: u64) -> Result<Chunk, ParseError> {
 fn bitlist_root(at: &Cursor<'_, '_>, limit: Option<u64>) -> Result<Chunk, ParseError> {
     let digits = at.hex_digits()?;
     let last = if digits.is_empty() { 0 } else { last_byte(at, digits)? };
-    let Some(delimiter) = last.checked_ilog2() else { return Err(at.fault(Fault::Delimiter)) };
+    let Some(delimiter) = last.checked_ilog2() else {
+        return Err(at.error("a bit list must end with a delimiter bit"));
+    };
     let length = (digits.len() as u64 / 2 - 1) * 8 + u64::from(delimiter);
     check_limit(at, "bits", limit, length)?;
     let mut tree = match limit {
@@ -214,12 +216,12 @@ fn last_byte(at: &Cursor<'_, '_>, digits: &[u8]) -> Result<u8, ParseError> {
 
 fn check_length(at: &Cursor<'_, '_>, expected: u64, digits: &[u8]) -> Result<(), ParseError> {
     let found = digits.len() as u64 / 2;
-    if found == expected { Ok(()) } else { Err(at.fault(Fault::Length { expected, found })) }
+    if found == expected { Ok(()) } else { Err(at.error(format!("expected {expected} bytes, found {found}"))) }
 }
 
 fn check_limit(at: &Cursor<'_, '_>, unit: &'static str, limit: Option<u64>, found: u64) -> Result<(), ParseError> {
     match limit {
-        Some(limit) if found > limit => Err(at.fault(Fault::TooLong { unit, limit, found })),
+        Some(limit) if found > limit => Err(at.error(format!("expected at most {limit} {unit}, found {found}"))),
         Some(_) | None => Ok(()),
     }
 }

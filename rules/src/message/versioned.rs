@@ -9,8 +9,7 @@
 
 use super::cursor::Cursor;
 use super::domain::{ForkInfo, check_known};
-use super::error::{Fault, ParseError};
-use super::json::clip;
+use super::error::ParseError;
 use super::schema::Schema;
 use crate::network::{Fork, Network};
 use crate::primitives::Slot;
@@ -33,10 +32,7 @@ where
     let known = || Fork::ALL.iter().copied().filter(|fork| *fork >= first);
     match known().find(|fork| fork.name().eq_ignore_ascii_case(name)) {
         Some(fork) => Ok(Versioned { data: payload.field("data")?, version: Some((fork, version)) }),
-        None => Err(version.fault(Fault::Version {
-            found: clip(name).into_owned(),
-            known: known().map(Fork::name).collect::<Vec<_>>().join(", "),
-        })),
+        None => Err(version.unknown("version", name, known().map(Fork::name))),
     }
 }
 
@@ -58,7 +54,7 @@ pub(super) fn schema_of(
             Ok(schema(network.unscheduled_fork(version).unwrap_or(scheduled)))
         }
         Some((fork, at)) if network.is_scheduled(*fork) && !std::ptr::eq(schema(*fork), schema(scheduled)) => {
-            Err(at.fault(Fault::Schedule { version: fork.name(), slot, scheduled: scheduled.name() }))
+            Err(at.error(format!("{fork} does not fit slot {slot}, which belongs to {scheduled} on this network")))
         }
         Some((fork, _)) => Ok(schema(*fork)),
     }

@@ -13,55 +13,11 @@ use std::fmt;
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
     /// Not YAML, or not a flat mapping of keys to values.
-    #[error("the network configuration is not readable as YAML")]
+    #[error("the network configuration is not valid YAML")]
     Yaml(#[source] Box<serde_saphyr::Error>),
-    /// A required key is missing.
-    #[error("{key}: missing")]
-    Missing {
-        /// The key.
-        key: String,
-    },
-    /// A value is invalid.
-    #[error("{key}: expected {expected}, found {found:?}")]
-    Value {
-        /// The key.
-        key: String,
-        /// The expected form.
-        expected: String,
-        /// The value found.
-        found: String,
-    },
-    /// An eight-digit version that could be either decimal or hexadecimal.
-    #[error(
-        "{key}: {found} is {decimal} if a program saved it as a decimal number, or 0x{found} without its prefix; write \
-         each fork version with 0x, as the network's own config.yaml does"
-    )]
-    Ambiguous {
-        /// The key.
-        key: String,
-        /// The digits.
-        found: String,
-        /// The version if the digits are decimal.
-        decimal: Version,
-    },
-    /// A fork has an epoch but no version.
-    #[error("{fork}_FORK_EPOCH is {epoch}, but {fork}_FORK_VERSION is missing")]
-    ScheduledWithoutVersion {
-        /// The fork.
-        fork: Fork,
-        /// Its epoch.
-        epoch: u64,
-    },
-    /// A fork would start before its predecessor.
-    #[error("{fork}_FORK_EPOCH is {epoch}, before {before}_FORK_EPOCH")]
-    Order {
-        /// The fork.
-        fork: Fork,
-        /// Its epoch.
-        epoch: u64,
-        /// The predecessor.
-        before: Fork,
-    },
+    /// A key is missing or invalid.
+    #[error("{0}")]
+    Invalid(String),
 }
 
 pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
@@ -76,7 +32,7 @@ pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
         (None, Some(0)) => return Err(keys.invalid("SECONDS_PER_SLOT", "more than zero")),
         (Some(milliseconds), _) => milliseconds,
         (None, Some(seconds)) => seconds.saturating_mul(1000),
-        (None, None) => return Err(NetworkError::Missing { key: "SLOT_DURATION_MS".to_owned() }),
+        (None, None) => return Err(NetworkError::Invalid("SLOT_DURATION_MS: missing".to_owned())),
     };
     Ok(Network {
         name: keys.text("CONFIG_NAME").filter(|name| !name.is_empty()).unwrap_or(name).to_owned(),
@@ -118,7 +74,7 @@ fn preset(keys: &Keys) -> Result<Preset, NetworkError> {
 fn schedule(keys: &Keys) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
     let genesis = keys.version(Fork::Phase0)?;
     if genesis.is_none() {
-        return Err(NetworkError::Missing { key: version_key(Fork::Phase0) });
+        return Err(NetworkError::Invalid("GENESIS_FORK_VERSION: missing".to_owned()));
     }
     let mut forks = [ForkEntry::UNKNOWN; Fork::COUNT];
     forks[Fork::Phase0 as usize] = ForkEntry { version: genesis, epoch: 0 };
@@ -127,10 +83,12 @@ fn schedule(keys: &Keys) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
         let version = keys.version(fork)?;
         let epoch = keys.epoch(fork)?;
         if epoch != FAR_FUTURE_EPOCH && version.is_none() {
-            return Err(NetworkError::ScheduledWithoutVersion { fork, epoch });
+            return Err(NetworkError::Invalid(format!(
+                "{fork}_FORK_EPOCH is {epoch}, but {fork}_FORK_VERSION is missing"
+            )));
         }
         if epoch < forks[before as usize].epoch {
-            return Err(NetworkError::Order { fork, epoch, before });
+            return Err(NetworkError::Invalid(format!("{fork}_FORK_EPOCH is {epoch}, before {before}_FORK_EPOCH")));
         }
         forks[fork as usize] = ForkEntry { version, epoch };
         before = fork;
@@ -191,15 +149,18 @@ impl Keys {
         let readings = Readings::of(text);
         match (readings.settle(&all), readings.decimal) {
             (Some(version), _) => Ok(Some(version)),
-            (None, Some(decimal)) => Err(NetworkError::Ambiguous { key, found: text.to_owned(), decimal }),
+            (None, Some(decimal)) => Err(NetworkError::Invalid(format!(
+                "{key}: {text} is {decimal} if a program saved it as a decimal number, or 0x{text} without its prefix; \
+                 write each fork version with 0x, as the network's own config.yaml does"
+            ))),
             (None, None) => Err(self.invalid(&key, "4 bytes such as 0x01000000")),
         }
     }
 
     fn invalid(&self, key: &str, expected: &str) -> NetworkError {
         const SHOWN_CHARS: usize = 100;
-        let found = self.text(key).unwrap_or_default().chars().take(SHOWN_CHARS).collect();
-        NetworkError::Value { key: key.to_owned(), expected: expected.to_owned(), found }
+        let found: String = self.text(key).unwrap_or_default().chars().take(SHOWN_CHARS).collect();
+        NetworkError::Invalid(format!("{key}: expected {expected}, found {found:?}"))
     }
 }
 

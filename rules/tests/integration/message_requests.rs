@@ -13,7 +13,6 @@
 
 use crate::message_support;
 use crate::message_support::{Kat, PUBLIC_KEY, field, kats, known_roots, parse, places, vectors};
-use consigner_rules::message::Fault;
 use consigner_rules::{Moment, Network, ParseError, SignRequest, SigningType};
 use serde_json::{Value, json};
 
@@ -62,7 +61,12 @@ fn every_required_field_is_named_when_it_is_missing_or_null() {
             without.pointer_mut(parent).unwrap().as_object_mut().unwrap().remove(name);
             let error = parse(&without, &network).unwrap_err();
             let path = path_of(&pointer);
-            assert_eq!(error, ParseError::Field { path, fault: Fault::Missing }, "{} without {pointer}", kat.name);
+            assert_eq!(
+                error,
+                ParseError::Field { path, problem: "missing".to_owned() },
+                "{} without {pointer}",
+                kat.name
+            );
             let mut null = kat.request.clone();
             *null.pointer_mut(&pointer).unwrap() = Value::Null;
             assert_eq!(parse(&null, &network).unwrap_err(), error, "{} with null {pointer}", kat.name);
@@ -261,7 +265,7 @@ fn versions_of_blocks_are_upper_case_and_those_of_other_objects_in_any_case() {
     let Some(mut block) = kat("fulu_block_v2") else { return };
     block.request["beacon_block"]["version"] = json!("fulu");
     let error = parse(&block.request, &mainnet()).unwrap_err().to_string();
-    assert!(error.starts_with("beacon_block.version: \"fulu\" is not a version"), "{error}");
+    assert!(error.starts_with("beacon_block.version: unknown version \"fulu\""), "{error}");
     for name in ["fulu_aggregate_and_proof_v2", "deneb_aggregate_and_proof_v2"] {
         let mut aggregate = kat(name).unwrap();
         let version = field(&aggregate.request["aggregate_and_proof"], "version").to_lowercase();

@@ -9,8 +9,7 @@ use crate::message::containers::{
 use crate::message::containers::{UINT64, VOLUNTARY_EXIT};
 use crate::message::cursor::Cursor;
 use crate::message::domain::DomainType;
-use crate::message::error::{Fault, ParseError};
-use crate::message::json::clip;
+use crate::message::error::ParseError;
 use crate::message::reader::Message;
 use crate::message::schema::{Field, Schema};
 use crate::network::{Fork, Network};
@@ -37,7 +36,7 @@ pub(super) fn read_v2(body: &Cursor<'_, '_>, network: &Network) -> Result<(Messa
     };
     match (header, payload.optional("block")?) {
         // Ambiguous: the sender may have checked either of the two.
-        (Some(header), Some(_)) => Err(header.fault(Fault::Both("block"))),
+        (Some(header), Some(_)) => Err(header.error("given together with \"block\"; give one of them")),
         (Some(header), None) => message(body, &header, &BEACON_BLOCK_HEADER, network),
         (None, _) => message(body, &payload.field("block")?, schema, network),
     }
@@ -46,12 +45,8 @@ pub(super) fn read_v2(body: &Cursor<'_, '_>, network: &Network) -> Result<(Messa
 /// Upper case exactly, as in Web3Signer (Java's `valueOf`).
 fn version(at: &Cursor<'_, '_>) -> Result<Fork, ParseError> {
     let name = at.text()?;
-    Fork::ALL.iter().copied().find(|fork| fork.name() == name).ok_or_else(|| {
-        at.fault(Fault::Version {
-            found: clip(name).into_owned(),
-            known: Fork::ALL.iter().map(|fork| fork.name()).collect::<Vec<_>>().join(", "),
-        })
-    })
+    let known = || Fork::ALL.iter().copied();
+    known().find(|fork| fork.name() == name).ok_or_else(|| at.unknown("version", name, known().map(Fork::name)))
 }
 
 fn message(

@@ -5,7 +5,7 @@
 use crate::message::containers::UINT64;
 use crate::message::cursor::Cursor;
 use crate::message::domain::DomainType;
-use crate::message::error::{Fault, ParseError};
+use crate::message::error::ParseError;
 use crate::message::reader::Message;
 use crate::message::schema::{Field, Schema};
 use crate::message::versioned::unwrap;
@@ -23,7 +23,7 @@ pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<Message, 
     let object_root = REQUEST_AUTH.root(&object.data, network)?;
     let data = object.data.field("data")?;
     if data.hex_digits()?.is_empty() {
-        return Err(data.fault(Fault::Empty));
+        return Err(data.error("expected at least 1 byte, found none"));
     }
     let slot = object.data.field("slot")?.uint64()?;
     let version = network.genesis_fork_version();
