@@ -15,6 +15,8 @@ pub mod policy;
 pub mod primitives;
 pub mod slashing;
 pub mod state;
+mod text;
+pub mod yaml;
 
 pub use archive::{ArchiveCursor, ArchiveRow, archive_rows};
 pub use audit::AuditEntry;

@@ -21,7 +21,7 @@ use crate::output::say;
 use consigner_api::client::CallError;
 use consigner_keys::LocalSealer;
 use consigner_keys::source::LoosePermissions;
-use consigner_node::config::tree::{Tree, TreeError};
+use consigner_node::config::tree::Tree;
 use consigner_node::config::{self, NetworkConfig};
 use consigner_node::serve::import::{ImportError, raw_secrets};
 use consigner_node::serve::network::{self, ChainError};
@@ -98,7 +98,7 @@ pub enum DevError {
         /// The file.
         file: PathBuf,
         /// The error and its line.
-        source: TreeError,
+        source: consigner_rules::yaml::YamlError,
     },
     /// The chain is not known.
     #[error(transparent)]

@@ -170,7 +170,7 @@ const MISTAKES: &[(&str, usize, &str, &str)] = &[
     ("disk: {warn-percent: 95}", 1, "disk.warn-percent", "less than disk.stop-percent"),
     ("raft: {heartbeat: 18446744073709551615s}", 1, "raft.heartbeat", "does not fit"),
     ("raft: {lease: 9999s}", 1, "raft.lease", "must lie between"),
-    ("log: {level: info}\nlog: {level: warn}", 2, "", "\"log\" is set already in line"),
+    ("log: {level: info}\nlog: {level: warn}", 2, "", "\"log\" is already set in line"),
     ("log: &a {level: info}", 1, "", "anchors"),
     ("log: *a", 1, "", ""),
     ("log: {level: info", 1, "", "not YAML"),

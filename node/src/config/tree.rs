@@ -1,13 +1,9 @@
-//! YAML text as a tree that remembers lines.
-//!
-//! Scalars stay text, so that `cluster.id: 12345678901234567890123456789012` is never taken for a number. Anchors,
-//! aliases, tags and further documents are refused.
-#![expect(clippy::wildcard_enum_match_arm, reason = "every event of YAML that is not named is refused")]
+//! A configuration as a tree that remembers lines, and that can be built, merged and written.
 
 use super::error::{Origin, Problem, is_transient};
 use crate::report::no_break_space_hint;
+use consigner_rules::yaml::{self, Node, YamlError};
 use serde::{Serialize, Serializer};
-use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, ScanError, Span};
 use std::path::Path;
 
 /// A node of the document.
@@ -32,16 +28,6 @@ pub enum Value {
     Map(Vec<(String, Tree)>),
 }
 
-/// Why a text is not a configuration tree.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("{what}")]
-pub struct TreeError {
-    /// Line, from 1.
-    pub line: usize,
-    /// What is wrong.
-    pub what: String,
-}
-
 /// A configuration is a few hundred lines long.
 pub const FILE_BYTES_MAX: u64 = 1 << 20;
 
@@ -62,22 +48,23 @@ impl Tree {
     }
 
     /// Parses one document. An empty document is an empty mapping, and a duplicate key is an error.
-    pub fn parse(text: &str) -> Result<Self, TreeError> {
-        let mut reader = Reader { parser: Parser::new_from_str(text) };
-        let mut root = None;
-        loop {
-            let (event, span) = reader.next()?;
-            match event {
-                Event::StreamEnd => break,
-                Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => {}
-                _ if root.is_some() => return Err(error(&span, "a second document; a configuration is one document")),
-                event => root = Some(reader.node(event, &span, 0)?),
+    pub fn parse(text: &str) -> Result<Self, YamlError> {
+        let root = Node::parse(text, DEPTH_MAX)?;
+        Ok(if matches!(root.value, yaml::Value::Null) { Self::map() } else { Self::of(root.at.line(), root) })
+    }
+
+    fn of(line: usize, node: Node) -> Self {
+        let value = match node.value {
+            yaml::Value::Null => Value::Null,
+            yaml::Value::Text(text) => Value::Text(text),
+            yaml::Value::List(items) => {
+                Value::List(items.into_iter().map(|item| Self::of(item.at.line(), item)).collect())
             }
-        }
-        match root {
-            None | Some(Self { value: Value::Null, .. }) => Ok(Self::map()),
-            Some(root) => Ok(root),
-        }
+            yaml::Value::Map(entries) => Value::Map(
+                entries.into_iter().map(|entry| (entry.name, Self::of(entry.at.line(), entry.node))).collect(),
+            ),
+        };
+        Self { line, value }
     }
 
     /// An empty mapping.
@@ -129,87 +116,6 @@ impl Tree {
             (slot, value) => *slot = value,
         }
     }
-}
-
-struct Reader<'t> {
-    parser: Parser<'t, serde_saphyr::granit_parser::StrInput<'t>>,
-}
-
-impl<'t> Reader<'t> {
-    fn next(&mut self) -> Result<(Event<'t>, Span), TreeError> {
-        loop {
-            match self.parser.next_event() {
-                None => return Ok((Event::StreamEnd, Span::default())),
-                Some(Ok((Event::Comment(..), _))) => {}
-                Some(Ok(event)) => return Ok(event),
-                Some(Err(error)) => return Err(scan_error(&error)),
-            }
-        }
-    }
-
-    fn node(&mut self, event: Event<'t>, span: &Span, depth: usize) -> Result<Tree, TreeError> {
-        if depth > DEPTH_MAX {
-            return Err(error(span, "nested too deeply"));
-        }
-        let line = span.start.line();
-        let value = match event {
-            Event::Scalar(text, style, 0, None) => scalar(&text, style),
-            Event::SequenceStart(_, 0, None) => self.list(depth)?,
-            Event::MappingStart(_, 0, None) => self.mapping(depth)?,
-            Event::Alias(..) | Event::Scalar(_, _, _, None) => {
-                return Err(error(span, "anchors and aliases are not accepted; write the value out"));
-            }
-            _ => return Err(error(span, "tags and anchors are not accepted")),
-        };
-        Ok(Tree { line, value })
-    }
-
-    fn list(&mut self, depth: usize) -> Result<Value, TreeError> {
-        let mut items = Vec::new();
-        loop {
-            let (event, span) = self.next()?;
-            if matches!(event, Event::SequenceEnd) {
-                return Ok(Value::List(items));
-            }
-            items.push(self.node(event, &span, depth + 1)?);
-        }
-    }
-
-    fn mapping(&mut self, depth: usize) -> Result<Value, TreeError> {
-        let mut entries: Vec<(String, Tree)> = Vec::new();
-        loop {
-            let (event, span) = self.next()?;
-            let name = match event {
-                Event::MappingEnd => return Ok(Value::Map(entries)),
-                Event::Scalar(text, _, 0, None) => text.into_owned(),
-                _ => return Err(error(&span, "a key must be a plain word")),
-            };
-            if let Some((_, first)) = entries.iter().find(|(known, _)| *known == name) {
-                return Err(error(&span, &format!("\"{name}\" is set already in line {}", first.line)));
-            }
-            let line = span.start.line();
-            let (event, span) = self.next()?;
-            let value = self.node(event, &span, depth + 1)?.value;
-            entries.push((name, Tree { line, value }));
-        }
-    }
-}
-
-fn scalar(text: &str, style: ScalarStyle) -> Value {
-    let plain = matches!(style, ScalarStyle::Plain);
-    if plain && matches!(text, "" | "~" | "null" | "Null" | "NULL") {
-        Value::Null
-    } else {
-        Value::Text(text.to_owned())
-    }
-}
-
-fn error(span: &Span, what: &str) -> TreeError {
-    TreeError { line: span.start.line(), what: what.to_owned() }
-}
-
-fn scan_error(error: &ScanError) -> TreeError {
-    TreeError { line: error.marker().line(), what: format!("not YAML: {}", error.info()) }
 }
 
 impl Serialize for Tree {

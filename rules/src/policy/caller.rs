@@ -2,6 +2,7 @@
 //! against its hash and expiry, a JWT against its issuer's keys.
 
 use super::token::TokenRecord;
+use crate::text::quoted;
 use std::collections::BTreeMap;
 use std::fmt::Write;
 
@@ -40,9 +41,6 @@ pub struct Claims {
     pub values: BTreeMap<String, Vec<String>>,
 }
 
-/// Length at which names are truncated in a caller's description, since they are untrusted.
-const NAME_CHARS_MAX: usize = 96;
-
 impl Caller<'_> {
     /// Describes the credentials for a denial and the audit log. Never includes a secret.
     #[must_use]
@@ -79,10 +77,4 @@ impl CertificateNames<'_> {
         }
         text
     }
-}
-
-/// Quotes untrusted text, truncated and safe for terminals and logs.
-pub(super) fn quoted(text: &str) -> String {
-    let short: String = text.chars().take(NAME_CHARS_MAX).collect();
-    if short.len() < text.len() { format!("{short:?}..") } else { format!("{short:?}") }
 }

@@ -1,7 +1,6 @@
 //! A line-by-line diff of two policies.
 
-use super::model::{Addresses, CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Rate, Role};
-use crate::primitives::PublicKey;
+use super::model::{CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Rate, Role};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
 
@@ -22,12 +21,12 @@ pub fn diff(old: Option<&Policy>, new: &Policy) -> Vec<String> {
         old.hosts.as_ref().map(|list| list.join(", ")),
         new.hosts.as_ref().map(|list| list.join(", ")),
     );
-    for ((door, old), (_, new)) in doors(&old.addresses).into_iter().zip(doors(&new.addresses)) {
+    for ((listener, old), (_, new)) in old.addresses.by_listener().into_iter().zip(new.addresses.by_listener()) {
         let text = |list: &Option<Vec<String>>| list.as_ref().map(|list| list.join(", "));
-        lines.value(&format!("addresses.{door}"), text(old), text(new));
+        lines.value(&format!("addresses.{listener}"), text(old), text(new));
     }
     lines.value("future-slots", old.future_slots, new.future_slots);
-    lines.map("tag", &old.tags, &new.tags, |keys| format!("{} keys", keys.len()), tag_changes);
+    lines.map("tag", &old.tags, &new.tags, |keys| format!("{} keys", keys.len()), |old, new| set_changes("", old, new));
     lines.map("role", &old.roles, &new.roles, describe_role, role_changes);
     lines.map(
         "client",
@@ -40,11 +39,6 @@ pub fn diff(old: Option<&Policy>, new: &Policy) -> Vec<String> {
         lines.push("~ the order of clients (the first that matches names the caller)".to_owned());
     }
     lines.0
-}
-
-fn doors(addresses: &Addresses) -> [(&'static str, &Option<Vec<String>>); 4] {
-    let Addresses { sign, keymanager, admin, metrics } = addresses;
-    [("sign", sign), ("keymanager", keymanager), ("admin", admin), ("metrics", metrics)]
 }
 
 fn by_name(policy: &Policy) -> BTreeMap<String, &PolicyClient> {
@@ -95,10 +89,6 @@ impl Lines {
             }
         }
     }
-}
-
-fn tag_changes(old: &BTreeSet<PublicKey>, new: &BTreeSet<PublicKey>) -> Vec<String> {
-    set_changes("", old, new)
 }
 
 /// `+a, b -c`, long lists cut.

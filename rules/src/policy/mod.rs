@@ -27,7 +27,7 @@ mod warnings;
 pub use caller::{Caller, CertificateNames, Claims};
 pub use decide::{Denial, Permission, Rights};
 pub use diff::diff;
-pub use document::{POLICY_TEXT_BYTES_MAX, PolicyError};
+pub use document::POLICY_TEXT_BYTES_MAX;
 pub use model::{Addresses, CertificateMatch, JwtMatch, KeyScope, POLICY_BYTES_MAX, Policy, PolicyClient, Rate, Role};
 pub use operation::{AdminVerb, Grant, KeyManagerVerb, Operation};
 pub use token::{BadToken, TOKENS_MAX, TokenRecord, check_name};

@@ -49,6 +49,14 @@ pub struct Addresses {
     pub metrics: Option<Vec<String>>,
 }
 
+impl Addresses {
+    /// Each list with its name in a policy.
+    pub(super) const fn by_listener(&self) -> [(&'static str, &Option<Vec<String>>); 4] {
+        let Self { sign, keymanager, admin, metrics } = self;
+        [("sign", sign), ("keymanager", keymanager), ("admin", admin), ("metrics", metrics)]
+    }
+}
+
 /// A set of operations and the keys that they apply to.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {

@@ -201,18 +201,6 @@ impl Serialize for Grant {
 
 impl<'de> Deserialize<'de> for Grant {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
-        struct Visitor;
-        impl de::Visitor<'_> for Visitor {
-            type Value = Grant;
-
-            fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-                formatter.write_str("the name of an operation")
-            }
-
-            fn visit_str<E: de::Error>(self, text: &str) -> Result<Grant, E> {
-                Grant::parse(text).ok_or_else(|| E::custom("unknown operation"))
-            }
-        }
-        deserializer.deserialize_str(Visitor)
+        Self::parse(&String::deserialize(deserializer)?).ok_or_else(|| de::Error::custom("unknown operation"))
     }
 }

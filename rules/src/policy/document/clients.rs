@@ -1,13 +1,11 @@
 //! Parses a policy's clients: their required credentials and their roles.
 
-use super::PolicyError;
-use super::fields::{Fields, unknown};
+use super::fields::Fields;
 use super::network;
-use super::tree::quoted;
-use super::tree::{Node, Value};
 use crate::policy::model::{CertificateMatch, JwtMatch, PolicyClient, Rate, Role};
 use crate::policy::token::ROLES_PER_CALLER_MAX;
 use crate::primitives::decode_fixed;
+use crate::yaml::{Node, Value, YamlError};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Every request is compared with every client.
@@ -19,12 +17,12 @@ const RATE_MAX: u64 = 1_000_000;
 
 type Roles = BTreeMap<String, Role>;
 
-pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, PolicyError> {
+pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, YamlError> {
     if matches!(&node.value, Value::List(items) if items.is_empty()) {
         return Ok(Vec::new());
     }
     let mut names = BTreeMap::new();
-    let mut proofs = BTreeMap::new();
+    let mut credentials = BTreeMap::new();
     let mut clients = Vec::new();
     for item in node.list("clients", CLIENTS_MAX)? {
         let client = client(item, roles)?;
@@ -33,7 +31,7 @@ pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, P
             return Err(item.at.error(format!("client {} stands already in line {first}", client.name)));
         }
         // The `Debug` text covers every compared field, so it works as a key.
-        if let Some(first) = proofs.insert(format!("{:?}{:?}", client.certificate, client.jwt), line) {
+        if let Some(first) = credentials.insert(format!("{:?}{:?}", client.certificate, client.jwt), line) {
             return Err(item.at.error(format!(
                 "client {} proves the same as the client in line {first}; give one entry all the roles",
                 client.name
@@ -44,34 +42,30 @@ pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, P
     Ok(clients)
 }
 
-fn client(node: &Node, known: &Roles) -> Result<PolicyClient, PolicyError> {
+fn client(node: &Node, known: &Roles) -> Result<PolicyClient, YamlError> {
     let fields = Fields::of(node, "a client", &["name", "certificate", "jwt", "roles", "rate"])?;
-    let certificate = fields.get("certificate").map(certificate).transpose()?;
-    let jwt = fields.get("jwt").map(jwt).transpose()?;
+    let certificate = fields.optional("certificate", certificate)?;
+    let jwt = fields.optional("jwt", jwt)?;
     if certificate.is_none() && jwt.is_none() {
         return Err(fields.at().error("a client must be proved by a \"certificate\", a \"jwt\", or both"));
     }
-    let roles = fields.require("roles")?.distinct("roles", ROLES_PER_CALLER_MAX, |item| {
-        let name = item.scalar("a role")?;
-        let names = || known.keys().map(String::as_str);
-        if known.contains_key(name) { Ok(name.to_owned()) } else { Err(item.at.error(unknown("role", name, names()))) }
-    })?;
+    let roles = fields.require("roles")?.distinct("roles", ROLES_PER_CALLER_MAX, |item| item.one_of("role", known))?;
     Ok(PolicyClient {
         name: fields.require("name")?.name("the name of a client")?,
         certificate,
         jwt,
         roles: roles.into_iter().collect(),
-        rate: fields.get("rate").map(rate).transpose()?,
+        rate: fields.optional("rate", rate)?,
     })
 }
 
-fn certificate(node: &Node) -> Result<CertificateMatch, PolicyError> {
+fn certificate(node: &Node) -> Result<CertificateMatch, YamlError> {
     let fields = Fields::of(node, "a certificate", &["common-name", "dns", "uri", "fingerprint"])?;
     let named = CertificateMatch {
-        common_name: fields.get("common-name").map(|node| node.exact("common-name")).transpose()?,
-        dns: fields.get("dns").map(dns).transpose()?,
-        uri: fields.get("uri").map(uri).transpose()?,
-        fingerprint: fields.get("fingerprint").map(fingerprint).transpose()?,
+        common_name: fields.optional("common-name", |node| node.exact("common-name"))?,
+        dns: fields.optional("dns", dns)?,
+        uri: fields.optional("uri", uri)?,
+        fingerprint: fields.optional("fingerprint", fingerprint)?,
     };
     if named == CertificateMatch::default() {
         return Err(fields.at().error(
@@ -81,31 +75,31 @@ fn certificate(node: &Node) -> Result<CertificateMatch, PolicyError> {
     Ok(named)
 }
 
-fn dns(node: &Node) -> Result<String, PolicyError> {
-    let text = node.exact("dns")?;
-    network::host(&text).map_err(|problem| node.at.error(format!("{} {problem}", quoted(&text))))
+fn dns(node: &Node) -> Result<String, YamlError> {
+    node.exact("dns")?;
+    node.parsed("dns", network::host)
 }
 
 /// SPIFFE ids are checked further: a trust domain in capitals would never match.
-fn uri(node: &Node) -> Result<String, PolicyError> {
-    let text = node.exact("uri")?;
-    let Some((scheme, rest)) = text.split_once(':').filter(|(scheme, rest)| is_scheme(scheme) && !rest.is_empty())
-    else {
-        return Err(node.at.error(format!("{} is not a URI: it has no scheme", quoted(&text))));
-    };
-    if scheme.eq_ignore_ascii_case("spiffe") {
-        let domain = rest.strip_prefix("//").map(|rest| rest.split('/').next().unwrap_or_default());
-        let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.' | b'_');
-        let valid = scheme == "spiffe"
-            && domain.is_some_and(|domain| !domain.is_empty() && domain.bytes().all(plain))
-            && !rest.contains(['?', '#'])
-            && !rest.ends_with('/');
-        if !valid {
-            let problem = "is no SPIFFE id: spiffe://trust.domain/path, the trust domain in lower case";
-            return Err(node.at.error(format!("{} {problem}", quoted(&text))));
+fn uri(node: &Node) -> Result<String, YamlError> {
+    node.exact("uri")?;
+    node.parsed("uri", |text| {
+        let parts = text.split_once(':').filter(|(scheme, rest)| is_scheme(scheme) && !rest.is_empty());
+        let (scheme, rest) = parts.ok_or("is not a URI: it has no scheme")?;
+        if scheme.eq_ignore_ascii_case("spiffe") && !is_spiffe_id(scheme, rest) {
+            return Err("is not a SPIFFE id: write spiffe://trust.domain/path, with the trust domain in lower case");
         }
-    }
-    Ok(text)
+        Ok(text.to_owned())
+    })
+}
+
+fn is_spiffe_id(scheme: &str, rest: &str) -> bool {
+    let domain = rest.strip_prefix("//").map(|rest| rest.split('/').next().unwrap_or_default());
+    let plain = |byte: u8| byte.is_ascii_lowercase() || byte.is_ascii_digit() || matches!(byte, b'-' | b'.' | b'_');
+    scheme == "spiffe"
+        && domain.is_some_and(|domain| !domain.is_empty() && domain.bytes().all(plain))
+        && !rest.contains(['?', '#'])
+        && !rest.ends_with('/')
 }
 
 fn is_scheme(scheme: &str) -> bool {
@@ -114,20 +108,20 @@ fn is_scheme(scheme: &str) -> bool {
 }
 
 /// Hexadecimal, with colons as openssl prints it or without.
-fn fingerprint(node: &Node) -> Result<[u8; 32], PolicyError> {
-    let text = node.scalar("fingerprint")?;
-    let grouped = text.split(':').all(|group| group.len() == 2);
-    let digits = if grouped { text.replace(':', "") } else { text.to_owned() };
-    decode_fixed(&digits)
-        .map_err(|error| node.at.error(format!("{} is no SHA-256 fingerprint of a certificate: {error}", quoted(text))))
+fn fingerprint(node: &Node) -> Result<[u8; 32], YamlError> {
+    node.parsed("fingerprint", |text| {
+        let grouped = text.split(':').all(|group| group.len() == 2);
+        let digits = if grouped { text.replace(':', "") } else { text.to_owned() };
+        decode_fixed(&digits).map_err(|error| format!("is not a SHA-256 fingerprint: {error}"))
+    })
 }
 
-fn jwt(node: &Node) -> Result<JwtMatch, PolicyError> {
+fn jwt(node: &Node) -> Result<JwtMatch, YamlError> {
     let fields = Fields::of(node, "a jwt", &["issuer", "subject", "claims"])?;
     let named = JwtMatch {
         issuer: fields.require("issuer")?.exact("issuer")?,
-        subject: fields.get("subject").map(|node| node.exact("subject")).transpose()?,
-        claims: fields.get("claims").map_or_else(|| Ok(BTreeMap::new()), claims)?,
+        subject: fields.optional("subject", |node| node.exact("subject"))?,
+        claims: fields.optional("claims", claims)?.unwrap_or_default(),
     };
     if named.subject.is_none() && named.claims.is_empty() {
         return Err(fields
@@ -137,7 +131,7 @@ fn jwt(node: &Node) -> Result<JwtMatch, PolicyError> {
     Ok(named)
 }
 
-fn claims(node: &Node) -> Result<BTreeMap<String, BTreeSet<String>>, PolicyError> {
+fn claims(node: &Node) -> Result<BTreeMap<String, BTreeSet<String>>, YamlError> {
     let entries = node.map("claims")?;
     if let Some(extra) = entries.get(CLAIMS_MAX) {
         return Err(extra.at.error(format!("claims has {} entries, at most {CLAIMS_MAX}", entries.len())));
@@ -156,7 +150,7 @@ fn claims(node: &Node) -> Result<BTreeMap<String, BTreeSet<String>>, PolicyError
     Ok(claims)
 }
 
-fn rate(node: &Node) -> Result<Rate, PolicyError> {
+fn rate(node: &Node) -> Result<Rate, YamlError> {
     let fields = Fields::of(node, "a rate", &["per-second", "burst"])?;
     let number = |node: &Node, what: &str| {
         let number = node.number(what, RATE_MAX)?;
@@ -166,6 +160,6 @@ fn rate(node: &Node) -> Result<Rate, PolicyError> {
             .ok_or_else(|| node.at.error(format!("{what} must be at least 1")))
     };
     let per_second = number(fields.require("per-second")?, "per-second")?;
-    let burst = fields.get("burst").map_or(Ok(per_second), |node| number(node, "burst"))?;
+    let burst = fields.optional("burst", |node| number(node, "burst"))?.unwrap_or(per_second);
     Ok(Rate { per_second, burst })
 }

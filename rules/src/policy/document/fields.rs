@@ -1,10 +1,11 @@
 //! Typed access to the YAML tree, with an error message for each mismatch.
 
-use super::PolicyError;
 use super::nearest::nearest;
-use super::tree::{At, Entry, Node, Value, quoted};
 use crate::policy::check_name;
+use crate::text::quoted;
+use crate::yaml::{At, Entry, Node, Value, YamlError};
 use std::collections::BTreeMap;
+use std::fmt::Display;
 
 /// Longest value from a certificate or a JWT.
 const TEXT_BYTES_MAX: usize = 512;
@@ -20,7 +21,7 @@ pub(super) struct Fields<'n> {
 }
 
 impl<'n> Fields<'n> {
-    pub(super) fn of(node: &'n Node, what: &'static str, known: &[&str]) -> Result<Self, PolicyError> {
+    pub(super) fn of(node: &'n Node, what: &'static str, known: &[&str]) -> Result<Self, YamlError> {
         let entries = node.map(what)?;
         if let Some(entry) = entries.iter().find(|entry| !known.contains(&entry.name.as_str())) {
             let problem = unknown(&format!("field of {what}"), &entry.name, known.iter().copied());
@@ -29,11 +30,20 @@ impl<'n> Fields<'n> {
         Ok(Self { at: node.at, what, entries })
     }
 
-    pub(super) fn get(&self, name: &str) -> Option<&'n Node> {
+    fn get(&self, name: &str) -> Option<&'n Node> {
         self.entries.iter().find(|entry| entry.name == name).map(|entry| &entry.node)
     }
 
-    pub(super) fn require(&self, name: &str) -> Result<&'n Node, PolicyError> {
+    /// Reads a field that may be absent.
+    pub(super) fn optional<T>(
+        &self,
+        name: &str,
+        read: impl FnOnce(&Node) -> Result<T, YamlError>,
+    ) -> Result<Option<T>, YamlError> {
+        self.get(name).map(read).transpose()
+    }
+
+    pub(super) fn require(&self, name: &str) -> Result<&'n Node, YamlError> {
         self.get(name).ok_or_else(|| self.at.error(format!("{} needs the field \"{name}\"", self.what)))
     }
 
@@ -43,7 +53,7 @@ impl<'n> Fields<'n> {
 }
 
 impl Node {
-    pub(super) fn map(&self, what: &str) -> Result<&[Entry], PolicyError> {
+    pub(super) fn map(&self, what: &str) -> Result<&[Entry], YamlError> {
         match &self.value {
             Value::Map(entries) => Ok(entries),
             Value::Null | Value::Text(_) | Value::List(_) => Err(self.not(what, "a mapping")),
@@ -51,7 +61,7 @@ impl Node {
     }
 
     /// A mapping with names that the operator chose.
-    pub(super) fn named(&self, what: &str, max: usize) -> Result<&[Entry], PolicyError> {
+    pub(super) fn named(&self, what: &str, max: usize) -> Result<&[Entry], YamlError> {
         let entries = self.map(what)?;
         if let Some(extra) = entries.get(max) {
             return Err(extra.at.error(format!("{what} has {} entries, at most {max}", entries.len())));
@@ -63,7 +73,7 @@ impl Node {
     }
 
     /// A list with at least one item.
-    pub(super) fn list(&self, what: &str, max: usize) -> Result<&[Node], PolicyError> {
+    pub(super) fn list(&self, what: &str, max: usize) -> Result<&[Node], YamlError> {
         match &self.value {
             Value::List(items) if items.is_empty() => Err(self.at.error(format!(
                 "{what} is an empty list, which would allow nothing; leave it out if that is not meant"
@@ -81,8 +91,8 @@ impl Node {
         &self,
         what: &str,
         max: usize,
-        read: impl Fn(&Self) -> Result<T, PolicyError>,
-    ) -> Result<Vec<T>, PolicyError> {
+        read: impl Fn(&Self) -> Result<T, YamlError>,
+    ) -> Result<Vec<T>, YamlError> {
         let mut lines = BTreeMap::new();
         let mut items = Vec::new();
         for node in self.list(what, max)? {
@@ -95,15 +105,34 @@ impl Node {
         Ok(items)
     }
 
-    pub(super) fn scalar(&self, what: &str) -> Result<&str, PolicyError> {
+    pub(super) fn scalar(&self, what: &str) -> Result<&str, YamlError> {
         match &self.value {
             Value::Text(text) => Ok(text),
             Value::Null | Value::List(_) | Value::Map(_) => Err(self.not(what, "a text")),
         }
     }
 
+    /// A scalar read by `parse`, whose error continues a sentence that begins with the quoted scalar.
+    pub(super) fn parsed<T, E: Display>(
+        &self,
+        what: &str,
+        parse: impl FnOnce(&str) -> Result<T, E>,
+    ) -> Result<T, YamlError> {
+        let text = self.scalar(what)?;
+        parse(text).map_err(|problem| self.at.error(format!("{} {problem}", quoted(text))))
+    }
+
+    /// The name of one of the `known` roles or tags.
+    pub(super) fn one_of<T>(&self, kind: &str, known: &BTreeMap<String, T>) -> Result<String, YamlError> {
+        let name = self.scalar(&format!("a {kind}"))?;
+        if !known.contains_key(name) {
+            return Err(self.at.error(unknown(kind, name, known.keys().map(String::as_str))));
+        }
+        Ok(name.to_owned())
+    }
+
     /// A certificate or JWT value, without invisible characters.
-    pub(super) fn text(&self, what: &str) -> Result<String, PolicyError> {
+    pub(super) fn text(&self, what: &str) -> Result<String, YamlError> {
         let text = self.scalar(what)?;
         let problem = if text.is_empty() {
             "is empty".to_owned()
@@ -120,7 +149,7 @@ impl Node {
     }
 
     /// A value that is matched exactly, and so must not look like a pattern.
-    pub(super) fn exact(&self, what: &str) -> Result<String, PolicyError> {
+    pub(super) fn exact(&self, what: &str) -> Result<String, YamlError> {
         let text = self.text(what)?;
         if text.contains('*') {
             return Err(self.at.error(format!("{what} is compared whole; there are no patterns")));
@@ -129,13 +158,13 @@ impl Node {
     }
 
     /// The name of a role, tag or client.
-    pub(super) fn name(&self, what: &str) -> Result<String, PolicyError> {
+    pub(super) fn name(&self, what: &str) -> Result<String, YamlError> {
         let name = self.scalar(what)?;
         if check_name(name) { Ok(name.to_owned()) } else { Err(self.at.error(no_name(name))) }
     }
 
     /// A decimal number.
-    pub(super) fn number(&self, what: &str, max: u64) -> Result<u64, PolicyError> {
+    pub(super) fn number(&self, what: &str, max: u64) -> Result<u64, YamlError> {
         let text = self.scalar(what)?;
         // `parse` would accept a sign.
         let digits = text.bytes().all(|byte| byte.is_ascii_digit());
@@ -147,7 +176,7 @@ impl Node {
     }
 
     /// An error for a value of the wrong kind.
-    pub(super) fn not(&self, what: &str, expected: &str) -> PolicyError {
+    pub(super) fn not(&self, what: &str, expected: &str) -> YamlError {
         let found = match &self.value {
             Value::Null => "nothing",
             Value::Text(_) => "a text",

@@ -1,6 +1,6 @@
 //! Strict parsing and canonical writing of a [`Policy`] as YAML.
 //!
-//! Anything unknown is a [`PolicyError`] with line and column, as are YAML anchors, aliases, tags and multiple
+//! Anything unknown is a [`YamlError`] with line and column, as are YAML anchors, aliases, tags and multiple
 //! documents. No default grants anything.
 //!
 //! ```text
@@ -16,13 +16,12 @@ mod round_trip_tests;
 mod sections;
 #[cfg(test)]
 mod tests;
-mod tree;
 mod write;
 
 use super::model::{POLICY_BYTES_MAX, Policy};
 use crate::codec;
+use crate::yaml::{At, Node, Value, YamlError};
 use fields::Fields;
-use tree::{At, Node};
 
 /// Maximum size of a policy document in bytes; the policy must fit into one log command.
 pub const POLICY_TEXT_BYTES_MAX: usize = 192 * 1024;
@@ -30,26 +29,20 @@ pub const POLICY_TEXT_BYTES_MAX: usize = 192 * 1024;
 /// The version of the document that this binary reads.
 const VERSION: u64 = 1;
 
-/// An invalid policy document.
-#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}, column {column}: {what}")]
-pub struct PolicyError {
-    /// Line, from 1.
-    pub line: usize,
-    /// Column in characters, from 1.
-    pub column: usize,
-    /// What is wrong there.
-    pub what: String,
-}
+/// Deeper than any field.
+const DEPTH_MAX: usize = 8;
 
 impl Policy {
     /// Parses a policy and resolves every name in it. Reports the first error with its position.
-    pub fn parse(yaml: &str) -> Result<Self, PolicyError> {
+    pub fn parse(yaml: &str) -> Result<Self, YamlError> {
         if yaml.len() > POLICY_TEXT_BYTES_MAX {
             let bytes = yaml.len();
             return Err(At::TOP.error(format!("the policy has {bytes} bytes, more than {POLICY_TEXT_BYTES_MAX}")));
         }
-        let root = Node::parse(yaml)?;
+        let root = Node::parse(yaml, DEPTH_MAX)?;
+        if matches!(root.value, Value::Null) {
+            return Err(At::TOP.error("the policy is empty"));
+        }
         let policy = read(&root)?;
         let bytes = codec::encode(&policy).len();
         let written = policy.to_yaml().len();
@@ -72,7 +65,7 @@ impl Policy {
     }
 }
 
-fn read(root: &Node) -> Result<Policy, PolicyError> {
+fn read(root: &Node) -> Result<Policy, YamlError> {
     let known = ["version", "hosts", "addresses", "future-slots", "tags", "roles", "clients"];
     let fields = Fields::of(root, "a policy", &known)?;
     let version = fields.require("version")?;
@@ -80,13 +73,13 @@ fn read(root: &Node) -> Result<Policy, PolicyError> {
     if found != VERSION {
         return Err(version.at.error(format!("version {found} is not known; this binary reads version {VERSION}")));
     }
-    let tags = fields.get("tags").map_or_else(|| Ok(Default::default()), sections::tags)?;
-    let roles = fields.get("roles").map_or_else(|| Ok(Default::default()), |node| sections::roles(node, &tags))?;
+    let tags = fields.optional("tags", sections::tags)?.unwrap_or_default();
+    let roles = fields.optional("roles", |node| sections::roles(node, &tags))?.unwrap_or_default();
     Ok(Policy {
-        hosts: fields.get("hosts").map(sections::hosts).transpose()?,
-        addresses: fields.get("addresses").map_or_else(|| Ok(Default::default()), sections::addresses)?,
-        future_slots: fields.get("future-slots").map(sections::future_slots).transpose()?,
-        clients: fields.get("clients").map_or_else(|| Ok(Vec::new()), |node| clients::clients(node, &roles))?,
+        hosts: fields.optional("hosts", sections::hosts)?,
+        addresses: fields.optional("addresses", sections::addresses)?.unwrap_or_default(),
+        future_slots: fields.optional("future-slots", sections::future_slots)?,
+        clients: fields.optional("clients", |node| clients::clients(node, &roles))?.unwrap_or_default(),
         tags,
         roles,
     })

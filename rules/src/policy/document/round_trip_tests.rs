@@ -3,9 +3,9 @@
 use super::super::model::{Addresses, CertificateMatch, JwtMatch, KeyScope, Policy, PolicyClient, Rate, Role};
 use super::super::operation::{Grant, Operation};
 use super::super::{diff, token::TokenRecord};
-use super::PolicyError;
 use crate::codec;
 use crate::primitives::{Address, PublicKey};
+use crate::yaml::YamlError;
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
@@ -131,7 +131,7 @@ proptest! {
 
     #[test]
     fn a_text_is_read_or_refused_with_a_place_in_it(text in "[ -~\n\t\u{0}-\u{1f}é]{0,80}") {
-        if let Err(PolicyError { line, column, what }) = Policy::parse(&text) {
+        if let Err(YamlError { line, column, what }) = Policy::parse(&text) {
             prop_assert!(line >= 1 && column >= 1 && !what.is_empty());
             // A carriage return by itself ends a line in YAML, too.
             let breaks = text.chars().filter(|character| matches!(character, '\n' | '\r')).count();

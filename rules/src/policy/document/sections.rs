@@ -1,13 +1,11 @@
 //! Parses a policy's hosts, addresses, tags and roles.
 
-use super::PolicyError;
 use super::fields::{Fields, unknown};
 use super::network;
-use super::tree::quoted;
-use super::tree::{Node, Value};
 use crate::policy::model::{Addresses, KeyScope, Role};
 use crate::policy::operation::Grant;
 use crate::primitives::{Address, PublicKey};
+use crate::yaml::{Node, Value, YamlError};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Limits of a document; far above any deployment, far below what slows a decision down.
@@ -23,37 +21,30 @@ const KEYS_MAX: usize = 4_096;
 /// A mainnet year has 2.6 million slots; a larger bound would be meaningless.
 const FUTURE_SLOTS_MAX: u64 = 10_000_000;
 
-pub(super) fn hosts(node: &Node) -> Result<Vec<String>, PolicyError> {
-    node.distinct("hosts", HOSTS_MAX, |item| {
-        let text = item.scalar("a host")?;
-        network::host(text).map_err(|problem| item.at.error(format!("{} {problem}", quoted(text))))
-    })
+pub(super) fn hosts(node: &Node) -> Result<Vec<String>, YamlError> {
+    node.distinct("hosts", HOSTS_MAX, |item| item.parsed("a host", network::host))
 }
 
-pub(super) fn addresses(node: &Node) -> Result<Addresses, PolicyError> {
+pub(super) fn addresses(node: &Node) -> Result<Addresses, YamlError> {
     let fields = Fields::of(node, "addresses", &["sign", "keymanager", "admin", "metrics"])?;
-    let networks = |name: &str| fields.get(name).map(networks).transpose();
     Ok(Addresses {
-        sign: networks("sign")?,
-        keymanager: networks("keymanager")?,
-        admin: networks("admin")?,
-        metrics: networks("metrics")?,
+        sign: fields.optional("sign", networks)?,
+        keymanager: fields.optional("keymanager", networks)?,
+        admin: fields.optional("admin", networks)?,
+        metrics: fields.optional("metrics", networks)?,
     })
 }
 
-fn networks(node: &Node) -> Result<Vec<String>, PolicyError> {
-    node.distinct("a list of addresses", ADDRESSES_MAX, |item| {
-        let text = item.scalar("an address")?;
-        network::network(text).map_err(|problem| item.at.error(format!("{} {problem}", quoted(text))))
-    })
+fn networks(node: &Node) -> Result<Vec<String>, YamlError> {
+    node.distinct("a list of addresses", ADDRESSES_MAX, |item| item.parsed("an address", network::network))
 }
 
-pub(super) fn future_slots(node: &Node) -> Result<u64, PolicyError> {
+pub(super) fn future_slots(node: &Node) -> Result<u64, YamlError> {
     node.number("future-slots", FUTURE_SLOTS_MAX)
 }
 
 /// An empty tag is a placeholder and grants no keys.
-pub(super) fn tags(node: &Node) -> Result<BTreeMap<String, BTreeSet<PublicKey>>, PolicyError> {
+pub(super) fn tags(node: &Node) -> Result<BTreeMap<String, BTreeSet<PublicKey>>, YamlError> {
     let mut tags = BTreeMap::new();
     for entry in node.named("tags", TAGS_MAX)? {
         let empty = matches!(&entry.node.value, Value::List(items) if items.is_empty());
@@ -63,33 +54,29 @@ pub(super) fn tags(node: &Node) -> Result<BTreeMap<String, BTreeSet<PublicKey>>,
     Ok(tags)
 }
 
-fn keys(node: &Node, what: &str) -> Result<BTreeSet<PublicKey>, PolicyError> {
-    let read = |item: &Node| {
-        let text = item.scalar("a key")?;
-        let parsed = text.parse::<PublicKey>();
-        parsed.map_err(|error| item.at.error(format!("{} is no public key: {error}", quoted(text))))
-    };
-    Ok(node.distinct(what, KEYS_MAX, read)?.into_iter().collect())
+fn keys(node: &Node, what: &str) -> Result<BTreeSet<PublicKey>, YamlError> {
+    let key = |text: &str| text.parse::<PublicKey>().map_err(|error| format!("is not a public key: {error}"));
+    Ok(node.distinct(what, KEYS_MAX, |item| item.parsed("a key", key))?.into_iter().collect())
 }
 
 type Tags = BTreeMap<String, BTreeSet<PublicKey>>;
 
-pub(super) fn roles(node: &Node, tags: &Tags) -> Result<BTreeMap<String, Role>, PolicyError> {
+pub(super) fn roles(node: &Node, tags: &Tags) -> Result<BTreeMap<String, Role>, YamlError> {
     let entries = node.named("roles", ROLES_MAX)?;
     entries.iter().map(|entry| Ok((entry.name.clone(), role(&entry.node, tags)?))).collect()
 }
 
-fn role(node: &Node, tags: &Tags) -> Result<Role, PolicyError> {
+fn role(node: &Node, tags: &Tags) -> Result<Role, YamlError> {
     let fields = Fields::of(node, "a role", &["keys", "operations", "fee-recipients"])?;
     let operations = fields.require("operations")?.distinct("operations", OPERATIONS_MAX, |item| {
         let name = item.scalar("an operation")?;
         Grant::parse(name).ok_or_else(|| item.at.error(unknown_operation(name)))
     })?;
-    let keys = fields.get("keys").map(|node| scope(node, tags)).transpose()?;
+    let keys = fields.optional("keys", |node| scope(node, tags))?;
     if keys.is_none() && operations.iter().any(|grant| grant.is_about_keys()) {
         return Err(fields.at().error(NO_KEYS));
     }
-    let fee_recipients = fields.get("fee-recipients").map(fee_recipients).transpose()?;
+    let fee_recipients = fields.optional("fee-recipients", fee_recipients)?;
     Ok(Role { keys, operations: operations.into_iter().collect(), fee_recipients })
 }
 
@@ -102,32 +89,21 @@ fn unknown_operation(name: &str) -> String {
     unknown("operation", name, names.into_iter())
 }
 
-fn scope(node: &Node, tags: &Tags) -> Result<KeyScope, PolicyError> {
+fn scope(node: &Node, tags: &Tags) -> Result<KeyScope, YamlError> {
     match &node.value {
         Value::Text(text) if text == "all" => Ok(KeyScope::All),
         Value::List(_) => Ok(KeyScope::Keys(keys(node, "keys")?)),
         Value::Map(_) => {
             let fields = Fields::of(node, "keys", &["tags"])?;
-            let names = fields.require("tags")?.distinct("tags", TAGS_OF_ROLE_MAX, |item| {
-                let name = item.scalar("a tag")?;
-                let known = || tags.keys().map(String::as_str);
-                if tags.contains_key(name) {
-                    Ok(name.to_owned())
-                } else {
-                    Err(item.at.error(unknown("tag", name, known())))
-                }
-            })?;
+            let names = fields.require("tags")?.distinct("tags", TAGS_OF_ROLE_MAX, |item| item.one_of("tag", tags))?;
             Ok(KeyScope::Tags(names.into_iter().collect()))
         }
         Value::Text(_) | Value::Null => Err(node.not("keys", "\"all\", a list of keys, or {tags: [..]}")),
     }
 }
 
-fn fee_recipients(node: &Node) -> Result<BTreeSet<Address>, PolicyError> {
-    let read = |item: &Node| {
-        let text = item.scalar("a fee recipient")?;
-        let parsed = text.parse::<Address>();
-        parsed.map_err(|error| item.at.error(format!("{} is no address: {error}", quoted(text))))
-    };
+fn fee_recipients(node: &Node) -> Result<BTreeSet<Address>, YamlError> {
+    let address = |text: &str| text.parse::<Address>().map_err(|error| format!("is not an address: {error}"));
+    let read = |item: &Node| item.parsed("a fee recipient", address);
     Ok(node.distinct("fee-recipients", FEE_RECIPIENTS_MAX, read)?.into_iter().collect())
 }

@@ -41,8 +41,7 @@ fn write_addresses(text: &mut Lines, addresses: &Addresses) {
         return;
     }
     text.line(0, "addresses:");
-    let Addresses { sign, keymanager, admin, metrics } = addresses;
-    for (name, list) in [("sign", sign), ("keymanager", keymanager), ("admin", admin), ("metrics", metrics)] {
+    for (name, list) in addresses.by_listener() {
         if let Some(list) = list {
             text.list(1, name, list.iter());
         }

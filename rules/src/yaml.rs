@@ -1,30 +1,44 @@
-//! Parses YAML into a tree with source positions. Scalars stay text.
+//! YAML as a tree with source positions, for policies and configurations.
+//!
+//! Scalars stay text, so that a long id is never taken for a number. Anchors, aliases, tags, duplicate keys and further
+//! documents are refused.
 #![expect(clippy::wildcard_enum_match_arm, reason = "every event of YAML that is not named is refused")]
 
-use super::PolicyError;
+use crate::text::quoted;
 use serde_saphyr::granit_parser::{Event, Parser, ScalarStyle, ScanError, Span, StrInput};
 use std::collections::BTreeMap;
 
-/// Deeper than any field; bounds the recursion over a hostile text.
-const DEPTH_MAX: usize = 8;
+/// An error in a YAML document.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+#[error("line {line}, column {column}: {what}")]
+pub struct YamlError {
+    /// Line, from 1.
+    pub line: usize,
+    /// Column in characters, from 1.
+    pub column: usize,
+    /// What is wrong there.
+    pub what: String,
+}
 
 /// A position in the text.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct At {
+pub struct At {
     line: usize,
     column: usize,
 }
 
 /// A value and its position.
 #[derive(Debug)]
-pub(super) struct Node {
-    pub(super) at: At,
-    pub(super) value: Value,
+pub struct Node {
+    /// Where the value starts.
+    pub at: At,
+    /// The value.
+    pub value: Value,
 }
 
 /// A YAML value.
 #[derive(Debug)]
-pub(super) enum Value {
+pub enum Value {
     /// Nothing, `~` or `null`.
     Null,
     /// A scalar, as written.
@@ -37,22 +51,27 @@ pub(super) enum Value {
 
 /// One entry of a mapping.
 #[derive(Debug)]
-pub(super) struct Entry {
-    pub(super) name: String,
-    /// Position of the name.
-    pub(super) at: At,
-    pub(super) node: Node,
+pub struct Entry {
+    /// The key.
+    pub name: String,
+    /// Where the key starts.
+    pub at: At,
+    /// The value.
+    pub node: Node,
 }
 
 impl At {
-    pub(super) const TOP: Self = Self { line: 1, column: 1 };
+    /// The start of the text.
+    pub(crate) const TOP: Self = Self { line: 1, column: 1 };
 
     /// An error at this position.
-    pub(super) fn error(self, what: impl Into<String>) -> PolicyError {
-        PolicyError { line: self.line, column: self.column, what: what.into() }
+    pub(crate) fn error(self, what: impl Into<String>) -> YamlError {
+        YamlError { line: self.line, column: self.column, what: what.into() }
     }
 
-    pub(super) const fn line(self) -> usize {
+    /// The line, from 1.
+    #[must_use]
+    pub const fn line(self) -> usize {
         self.line
     }
 
@@ -63,32 +82,30 @@ impl At {
 }
 
 impl Node {
-    /// Reads one document.
-    pub(super) fn parse(text: &str) -> Result<Self, PolicyError> {
-        let mut reader = Reader { parser: Parser::new_from_str(text) };
+    /// Reads one document; an empty one is [`Value::Null`]. `depth_max` bounds the recursion over a hostile text.
+    pub fn parse(text: &str, depth_max: usize) -> Result<Self, YamlError> {
+        let mut reader = Reader { parser: Parser::new_from_str(text), depth_max };
         let mut root = None;
         loop {
             let (event, at) = reader.next()?;
             match event {
                 Event::StreamEnd => break,
                 Event::StreamStart | Event::DocumentStart(..) | Event::DocumentEnd => {}
-                _ if root.is_some() => return Err(at.error("a second document; a policy is one document")),
+                _ if root.is_some() => return Err(at.error("a second document starts here; only one is allowed")),
                 event => root = Some(reader.node(event, at, 0)?),
             }
         }
-        match root {
-            None | Some(Self { value: Value::Null, .. }) => Err(At::TOP.error("the text is empty")),
-            Some(root) => Ok(root),
-        }
+        Ok(root.unwrap_or(Self { at: At::TOP, value: Value::Null }))
     }
 }
 
 struct Reader<'t> {
     parser: Parser<'t, StrInput<'t>>,
+    depth_max: usize,
 }
 
 impl<'t> Reader<'t> {
-    fn next(&mut self) -> Result<(Event<'t>, At), PolicyError> {
+    fn next(&mut self) -> Result<(Event<'t>, At), YamlError> {
         loop {
             match self.parser.next_event() {
                 None => return Ok((Event::StreamEnd, At::TOP)),
@@ -99,8 +116,8 @@ impl<'t> Reader<'t> {
         }
     }
 
-    fn node(&mut self, event: Event<'t>, at: At, depth: usize) -> Result<Node, PolicyError> {
-        if depth > DEPTH_MAX {
+    fn node(&mut self, event: Event<'t>, at: At, depth: usize) -> Result<Node, YamlError> {
+        if depth > self.depth_max {
             return Err(at.error("nested too deeply"));
         }
         let value = match event {
@@ -113,7 +130,7 @@ impl<'t> Reader<'t> {
         Ok(Node { at, value })
     }
 
-    fn list(&mut self, depth: usize) -> Result<Value, PolicyError> {
+    fn list(&mut self, depth: usize) -> Result<Value, YamlError> {
         let mut items = Vec::new();
         loop {
             let (event, at) = self.next()?;
@@ -124,7 +141,7 @@ impl<'t> Reader<'t> {
         }
     }
 
-    fn mapping(&mut self, depth: usize) -> Result<Value, PolicyError> {
+    fn mapping(&mut self, depth: usize) -> Result<Value, YamlError> {
         let mut entries = Vec::new();
         let mut lines = BTreeMap::new();
         loop {
@@ -132,13 +149,13 @@ impl<'t> Reader<'t> {
             let name = match event {
                 Event::MappingEnd => return Ok(Value::Map(entries)),
                 Event::Scalar(text, _, 0, None) => text.into_owned(),
-                _ => return Err(at.error("a name must be a plain word")),
+                _ => return Err(at.error("a key must be a plain word")),
             };
             if let Some(first) = lines.insert(name.clone(), at.line) {
-                return Err(at.error(format!("{} is set already in line {first}", quoted(&name))));
+                return Err(at.error(format!("{} is already set in line {first}", quoted(&name))));
             }
-            let (event, place) = self.next()?;
-            let node = self.node(event, place, depth + 1)?;
+            let (event, value_at) = self.next()?;
+            let node = self.node(event, value_at, depth + 1)?;
             entries.push(Entry { name, at, node });
         }
     }
@@ -153,17 +170,8 @@ fn scalar(text: &str, style: ScalarStyle) -> Value {
     }
 }
 
-fn scan_error(error: &ScanError) -> PolicyError {
+fn scan_error(error: &ScanError) -> YamlError {
     let marker = error.marker();
     let at = At { line: marker.line().max(1), column: marker.col() + 1 };
     at.error(format!("not YAML: {}", error.info()))
-}
-
-/// Maximum characters quoted in an error.
-const QUOTED_CHARS_MAX: usize = 64;
-
-/// Quotes part of the text, truncated and safe for terminals.
-pub(super) fn quoted(text: &str) -> String {
-    let short: String = text.chars().take(QUOTED_CHARS_MAX).collect();
-    if short.len() < text.len() { format!("{short:?}..") } else { format!("{short:?}") }
 }
