@@ -1,6 +1,7 @@
 //! `consigner bench`.
 
-use super::{Exit, fail, output};
+use crate::exit::{CommandResult, Exit};
+use crate::output;
 use clap::Args;
 use consigner_devnet::bench::{self, BenchOptions};
 use std::path::PathBuf;
@@ -39,7 +40,7 @@ const EXAMPLES: &str = "Example:
 Exit codes: 0 every request was signed, 1 nothing was measured, 3 some requests failed.";
 
 /// Runs the command.
-pub async fn main(args: BenchArgs) -> Exit {
+pub async fn main(args: BenchArgs) -> CommandResult {
     let options = BenchOptions {
         dir: args.dir,
         validators: args.validators,
@@ -48,21 +49,15 @@ pub async fn main(args: BenchArgs) -> Exit {
         connections: args.connections.into(),
         kills: args.kills,
     };
-    let report = match bench::run(&options).await {
-        Ok(report) => report,
-        Err(error) => return fail(&error),
-    };
+    let report = bench::run(&options).await?;
     if args.json {
-        match serde_json::to_string_pretty(&report) {
-            Ok(text) => output::line(&text),
-            Err(error) => return fail(&error),
-        }
+        output::json(&report);
     } else {
         output::line(&report.text());
     }
-    match (report.signatures, report.errors) {
+    Ok(match (report.signatures, report.errors) {
         (0, _) => Exit::Failed,
         (_, 0) => Exit::Done,
         _ => Exit::Partly,
-    }
+    })
 }

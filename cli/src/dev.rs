@@ -1,9 +1,9 @@
 //! `consigner dev`: from flags to [`DevOptions`].
 
-use super::{Exit, fail, output};
+use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
 use clap::builder::PossibleValuesParser;
-use consigner_devnet::dev::{self, DevError, DevOptions, Ended};
+use consigner_devnet::dev::{self, DevError, DevOptions};
 use consigner_node::config::keys::{FOLLOWER_REQUESTS, Form, NETWORKS};
 use consigner_rules::primitives::Root;
 use std::path::{Path, PathBuf};
@@ -87,28 +87,10 @@ fn absolute(file: &Path) -> Result<PathBuf, String> {
 }
 
 /// Runs the command.
-pub async fn main(args: DevArgs) -> Exit {
-    let options = match args.options() {
-        Ok(options) => options,
-        Err(error) => {
-            output::complain(&error);
-            return Exit::Usage;
-        }
-    };
-    match dev::run(options).await {
-        Ok(Ended::Well) => Exit::Done,
-        Ok(Ended::Badly) => Exit::Failed,
-        Err(
-            error @ (DevError::Usage(_)
-            | DevError::OtherCluster { .. }
-            | DevError::Overlay { .. }
-            | DevError::Chain(_)
-            | DevError::Configuration(_)
-            | DevError::RawKeys(_)),
-        ) => {
-            let _failed = fail(&error);
-            Exit::Usage
-        }
-        Err(error) => fail(&error),
+pub async fn main(args: DevArgs) -> CommandResult {
+    match dev::run(args.options().map_err(usage)?).await {
+        Ok(()) => Ok(Exit::Done),
+        Err(DevError::Usage(error)) => Err(usage(error)),
+        Err(DevError::Failed(error)) => Err(error.into()),
     }
 }

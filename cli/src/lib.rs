@@ -124,7 +124,7 @@ pub fn main() -> ExitCode {
     let cli = Cli::read(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
     let result = match cli.command {
         Command::Run(args) => Ok(run::main(&args)),
-        Command::Dev(args) => blocking(dev::main(args).map(Ok)),
+        Command::Dev(args) => blocking(dev::main(args)),
         Command::Cluster(args) => blocking(cluster::main(args)),
         Command::Keys(args) => blocking(keys::main(*args)),
         Command::History(args) => blocking(history::main(args)),
@@ -132,7 +132,7 @@ pub fn main() -> ExitCode {
         Command::Audit(args) => blocking(audit::main(args)),
         Command::Policy(args) => blocking(policy::main(*args)),
         Command::Connect(args) => blocking(connect::main(args).map(Ok)),
-        Command::Bench(args) => blocking(bench::main(args).map(Ok)),
+        Command::Bench(args) => blocking(bench::main(args)),
         Command::Doctor(args) => blocking(doctor::command::main(args).map(Ok)),
         Command::Config(args) => Ok(config::main(&args)),
     };

@@ -1,12 +1,14 @@
 //! `DIR/cluster.json`, which describes the cluster that `consigner dev` runs. Its format is stable.
 
 use consigner_api::client::{CallError, ClusterClient};
+use consigner_base::error::{Context as _, Error};
 use consigner_net::ClientTls;
+use consigner_node::files;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 
 /// Name of the file in the directory of `consigner dev`.
-pub const FILE_NAME: &str = "cluster.json";
+const FILE_NAME: &str = "cluster.json";
 
 /// The whole file.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,52 +44,23 @@ pub struct NodeEntry {
     pub data_dir: PathBuf,
 }
 
-/// A failure to read or write `cluster.json`.
-#[derive(Debug, thiserror::Error)]
-pub enum DeploymentError {
-    /// The file is not there or cannot be read.
-    #[error("{} cannot be read; is `consigner dev --dir` running there?", path.display())]
-    Read {
-        /// The file.
-        path: PathBuf,
-        /// The I/O error.
-        source: std::io::Error,
-    },
-    /// The file is not what this version writes.
-    #[error("{} is not a cluster file of this version", path.display())]
-    Parse {
-        /// The file.
-        path: PathBuf,
-        /// The parse error.
-        source: serde_json::Error,
-    },
-    /// The file cannot be written.
-    #[error("{} cannot be written", path.display())]
-    Write {
-        /// The file.
-        path: PathBuf,
-        /// The I/O error.
-        source: std::io::Error,
-    },
-}
-
 impl Deployment {
     /// Reads the file in `dir`.
-    pub fn read(dir: &Path) -> Result<Self, DeploymentError> {
+    pub fn read(dir: &Path) -> Result<Self, Error> {
         let path = dir.join(FILE_NAME);
-        let text = std::fs::read(&path).map_err(|source| DeploymentError::Read { path: path.clone(), source })?;
-        serde_json::from_slice(&text).map_err(|source| DeploymentError::Parse { path, source })
+        let text = std::fs::read(&path)
+            .with_context(|| format!("{} cannot be read; is `consigner dev --dir` running there?", path.display()))?;
+        serde_json::from_slice(&text)
+            .with_context(|| format!("{} is not a cluster file of this version", path.display()))
     }
 
     /// Atomically replaces the file in `dir`, with nodes sorted by id.
-    pub fn write(&self, dir: &Path) -> Result<(), DeploymentError> {
+    pub fn write(&self, dir: &Path) -> Result<(), Error> {
         let path = dir.join(FILE_NAME);
         let mut sorted = self.clone();
         sorted.nodes.sort_by_key(|node| node.id);
-        let written = serde_json::to_vec_pretty(&sorted)
-            .map_err(std::io::Error::other)
-            .and_then(|text| consigner_node::files::replace(&path, &text, consigner_node::files::PUBLIC));
-        written.map_err(|source| DeploymentError::Write { path, source })
+        files::replace(&path, &serde_json::to_vec_pretty(&sorted)?, files::PUBLIC)
+            .with_context(|| format!("{} cannot be written", path.display()))
     }
 
     /// The API of every node, by id.
@@ -98,8 +71,11 @@ impl Deployment {
 
     /// A client with the signing certificate.
     pub fn signer(&self, idle_per_host: usize) -> Result<ClusterClient, CallError> {
-        let tls = ClientTls { cert: self.client_cert.clone(), key: self.client_key.clone(), ca: self.ca.clone() };
-        ClusterClient::new(self.endpoints(), &tls, idle_per_host)
+        ClusterClient::new(self.endpoints(), &self.signer_tls(), idle_per_host)
+    }
+
+    pub(crate) fn signer_tls(&self) -> ClientTls {
+        ClientTls { cert: self.client_cert.clone(), key: self.client_key.clone(), ca: self.ca.clone() }
     }
 
     /// A client with the admin certificate.

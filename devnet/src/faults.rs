@@ -2,16 +2,19 @@
 
 use crate::deployment::Deployment;
 use crate::signing::{Duty, Signed, sign};
-use consigner_api::client::{CallError, ClusterClient, admin};
-use http::StatusCode;
+use bytes::Bytes;
+use consigner_api::client::{ClusterClient, admin};
+use consigner_base::bail;
+use consigner_base::error::{Error, Result, one_line};
+use http::{Method, StatusCode};
 use rustix::process::{Pid, Signal, kill_process};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 /// Polling interval.
-const POLL: Duration = Duration::from_millis(50);
+pub(crate) const POLL: Duration = Duration::from_millis(50);
 
-/// Timeout of one `/ready` probe.
+/// Timeout of one probe. A slower node on loopback is still starting.
 const PROBE: Duration = Duration::from_secs(2);
 
 /// Timeout for electing a leader, or for all nodes to return.
@@ -31,25 +34,12 @@ pub struct Kill {
     pub gap: Duration,
 }
 
-/// A failure of a fault test.
-#[derive(Debug, thiserror::Error)]
-pub enum FaultError {
-    /// The cluster does not answer.
-    #[error(transparent)]
-    Call(#[from] CallError),
-    /// `cluster.json` is unusable.
-    #[error(transparent)]
-    Deployment(#[from] crate::deployment::DeploymentError),
-    /// A wait took too long.
-    #[error("{what} did not happen within {} s", TIMEOUT.as_secs())]
-    Late {
-        /// The awaited event.
-        what: String,
-    },
+fn timed_out(what: &str) -> Error {
+    Error::new(format!("timed out after {} s waiting for {what}", TIMEOUT.as_secs()))
 }
 
 /// Waits for a leader and returns its id.
-pub async fn leader(admin: &ClusterClient) -> Result<u64, FaultError> {
+pub async fn leader(admin: &ClusterClient) -> Result<u64> {
     let until = Instant::now() + TIMEOUT;
     loop {
         if let Ok(status) = admin::status(admin).await
@@ -58,7 +48,7 @@ pub async fn leader(admin: &ClusterClient) -> Result<u64, FaultError> {
             return Ok(leader);
         }
         if Instant::now() > until {
-            return Err(FaultError::Late { what: "an election".to_owned() });
+            return Err(timed_out("an election"));
         }
         tokio::time::sleep(POLL).await;
     }
@@ -66,7 +56,7 @@ pub async fn leader(admin: &ClusterClient) -> Result<u64, FaultError> {
 
 /// Kills the leader and signs through the other nodes until one succeeds. `duty` returns a new message for each
 /// attempt.
-pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<Kill, FaultError> {
+pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<Kill> {
     let deployment = Deployment::read(dir)?;
     let leader = leader(&deployment.admin()?).await?;
     let signer = deployment.signer(4)?;
@@ -90,38 +80,49 @@ pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<K
         }
         tokio::time::sleep(RETRY_PAUSE).await;
     }
-    Err(FaultError::Late { what: "a signature after the leader's death".to_owned() })
+    Err(timed_out("a signature after the leader was killed"))
 }
 
 /// Waits until node `id` runs with a process id other than `pid` and every node is ready.
-pub async fn until_back(dir: &Path, id: u64, pid: u32) -> Result<Duration, FaultError> {
+pub async fn until_back(dir: &Path, id: u64, pid: u32) -> Result<Duration> {
     let begun = Instant::now();
     let admin = Deployment::read(dir)?.admin()?;
     loop {
         let restarted = Deployment::read(dir)?.node(id).is_some_and(|node| node.pid != pid);
-        if restarted && all_ready(&admin).await {
+        if restarted && not_ready(&admin).await.is_empty() {
             return Ok(begun.elapsed());
         }
         if begun.elapsed() > TIMEOUT {
-            return Err(FaultError::Late { what: format!("the return of node {id}") });
+            return Err(timed_out(&format!("node {id} to come back")));
         }
         tokio::time::sleep(POLL).await;
     }
 }
 
-async fn all_ready(admin: &ClusterClient) -> bool {
+/// The nodes that are not ready, each with its reason.
+pub(crate) async fn not_ready(admin: &ClusterClient) -> Vec<String> {
+    let mut missing = Vec::new();
     for endpoint in admin.endpoints() {
-        if admin.only(endpoint).probe("/ready", PROBE).await != Some(StatusCode::OK) {
-            return false;
+        match admin.only(endpoint).call(Method::GET, "/ready", &[], Bytes::new(), PROBE).await {
+            Ok(answer) if answer.response.status == StatusCode::OK => {}
+            Ok(answer) => missing.push(format!("{endpoint}: {}", answer.message())),
+            Err(error) => missing.push(one_line(&error)),
         }
     }
-    true
+    missing
+}
+
+/// Waits until the node at `url` answers at all.
+pub(crate) async fn until_up(admin: &ClusterClient, url: &str) {
+    while admin.only(url).probe("/upcheck", PROBE).await != Some(StatusCode::OK) {
+        tokio::time::sleep(POLL).await;
+    }
 }
 
 /// Waits until all nodes have the same applied index, and returns it with their digest.
 ///
-/// The inner error reports two nodes that differ at the same index (invariant S8).
-pub async fn equal_digests(admin: &ClusterClient) -> Result<Result<(u64, String), String>, FaultError> {
+/// Fails if two nodes differ at the same index (invariant S8).
+pub async fn equal_digests(admin: &ClusterClient) -> Result<(u64, String)> {
     let until = Instant::now() + TIMEOUT;
     loop {
         let status = admin::status(admin).await?;
@@ -134,17 +135,17 @@ pub async fn equal_digests(admin: &ClusterClient) -> Result<Result<(u64, String)
         for (id, index, digest) in &known {
             let other = known.iter().find(|(_, other_index, other)| index == other_index && digest != other);
             if let Some((other_id, _, other)) = other {
-                return Ok(Err(format!("nodes {id} and {other_id} differ at index {index:?}: {digest}, {other}")));
+                bail!("nodes {id} and {other_id} differ at index {index:?}: {digest}, {other}");
             }
         }
         if let Some((_, Some(index), digest)) = known.first()
             && known.len() == status.nodes.len()
             && known.iter().all(|(_, other, _)| *other == Some(*index))
         {
-            return Ok(Ok((*index, (*digest).to_owned())));
+            return Ok((*index, (*digest).to_owned()));
         }
         if Instant::now() > until {
-            return Err(FaultError::Late { what: "one applied index on all nodes".to_owned() });
+            return Err(timed_out("one applied index on all nodes"));
         }
         tokio::time::sleep(POLL).await;
     }

@@ -1,28 +1,15 @@
 //! Finds a cluster's highest watermarks, so that the tour and the benchmark start above them.
 
-use consigner_api::client::{CallError, ClusterClient, admin};
+use crate::signing::Chain;
+use consigner_api::client::{ClusterClient, admin};
+use consigner_base::error::Result;
+use consigner_rules::Epoch;
 use consigner_rules::interchange::Interchange;
-use consigner_rules::{Epoch, Slot};
 
-/// The maxima over all validators.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub struct Highest {
-    /// Target epoch.
-    pub target: Epoch,
-    /// Block slot.
-    pub slot: Slot,
-}
-
-/// Computes the maxima from a history export.
-pub async fn highest(admin: &ClusterClient) -> Result<Highest, CallError> {
-    let text = admin::export(admin).await?;
-    let understood = |error: &dyn std::error::Error| CallError::Answer {
-        url: admin.endpoints().first().cloned().unwrap_or_default(),
-        reason: error.to_string(),
-    };
-    let file = Interchange::parse(&text).map_err(|error| understood(&error))?;
-    let histories = file.reduce();
-    let target = histories.iter().filter_map(|history| Some(history.attestation?.max_target_epoch)).max();
-    let slot = histories.iter().filter_map(|history| Some(history.block?.slot)).max();
-    Ok(Highest { target: target.unwrap_or(0), slot: slot.unwrap_or(0) })
+/// An epoch of the newest fork in which no validator has signed, nor in the epoch before.
+pub async fn first_free_epoch(admin: &ClusterClient, chain: &Chain) -> Result<Epoch> {
+    let histories = Interchange::parse(admin::export(admin).await?)?.reduce();
+    let targets = histories.iter().filter_map(|history| Some(history.attestation?.max_target_epoch));
+    let blocks = histories.iter().filter_map(|history| Some(chain.network().epoch_at_slot(history.block?.slot)));
+    Ok(targets.chain(blocks).fold(chain.newest_fork_epoch(), Epoch::max) + 2)
 }

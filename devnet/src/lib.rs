@@ -4,7 +4,7 @@ pub mod bench;
 pub mod deployment;
 pub mod dev;
 pub mod faults;
-pub mod history;
+mod history;
 mod output;
 pub mod signing;
 #[cfg(test)]

@@ -9,7 +9,7 @@ use consigner_rules::{Epoch, Network, PublicKey, Root, SignRequest, Signature, S
 use http::header::{ACCEPT, CONTENT_TYPE, USER_AGENT};
 use http::{HeaderName, HeaderValue, Method, StatusCode};
 use serde::Deserialize;
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 /// Slightly above a validator client's timeout (Teku: 5 s), so that late responses are still seen.
@@ -44,6 +44,17 @@ pub enum Signed {
     Other(StatusCode, String),
 }
 
+impl fmt::Display for Signed {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Signature(_) => formatter.write_str("a signature"),
+            Self::Refused(reason) => write!(formatter, "412 {reason}"),
+            Self::Redirect(location) => write!(formatter, "307 to {location}"),
+            Self::Other(status, message) => write!(formatter, "{status} {message}"),
+        }
+    }
+}
+
 /// Source and target of an attestation.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Vote {
@@ -60,7 +71,7 @@ pub struct Vote {
 /// The JSON form of a signature response.
 #[derive(Deserialize)]
 struct SignatureBody {
-    signature: String,
+    signature: Signature,
 }
 
 impl Chain {
@@ -207,13 +218,7 @@ pub async fn sign_as(client: &ClusterClient, duty: &Duty, agent: Option<&'static
     let answer = client.call(Method::POST, &path, &headers, duty.body.clone(), SIGN_DEADLINE).await?;
     let status = answer.response.status;
     Ok(match status {
-        StatusCode::OK => {
-            let body: SignatureBody = answer.json()?;
-            let signature = body.signature.parse().map_err(|error: consigner_rules::primitives::HexError| {
-                CallError::Answer { url: answer.url.clone(), reason: error.to_string() }
-            })?;
-            Signed::Signature(signature)
-        }
+        StatusCode::OK => Signed::Signature(answer.json::<SignatureBody>()?.signature),
         StatusCode::PRECONDITION_FAILED => Signed::Refused(answer.message()),
         StatusCode::TEMPORARY_REDIRECT => {
             let location = answer.response.headers.get(http::header::LOCATION);

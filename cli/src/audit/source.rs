@@ -3,7 +3,6 @@
 use crate::exit::{CommandResult, usage};
 use crate::run::load;
 use clap::Args;
-use consigner_base::error::one_line;
 use consigner_devnet::deployment::Deployment;
 use consigner_storage::audit::Expect;
 use std::path::{Path, PathBuf};
@@ -52,7 +51,7 @@ impl SourceArgs {
             return Ok(vec![Source { name: None, dir: audit.dir, expect }]);
         }
         let dev = dev.ok_or_else(|| usage("name a log: --data-dir DIR, --config FILE, or --dir of `consigner dev`"))?;
-        let deployment = Deployment::read(dev).map_err(|error| usage(one_line(&error)))?;
+        let deployment = Deployment::read(dev).map_err(usage)?;
         let sources = deployment.nodes.iter().map(|node| Source {
             name: Some(format!("node {}", node.id)),
             dir: node.data_dir.join(AUDIT),

@@ -68,7 +68,7 @@ async fn examine(args: &DoctorArgs) -> Result<DoctorReport, Exit> {
     let client = args.access.admin().map_err(|error| error.report())?;
     match &args.access.dir {
         Some(dir) => {
-            let deployment = Deployment::read(dir).map_err(|error| usage(&error))?;
+            let deployment = Deployment::read(dir).map_err(|error| crate::exit::usage(error).report())?;
             doctor::directory(dir, &deployment, &client, &host).await.map_err(|error| usage(&error))
         }
         None => Ok(doctor::endpoints(&client).await),

@@ -3,7 +3,6 @@
 use crate::common;
 use crate::common::{attestation, deployment, eventually, free_base_port, mainnet, output};
 use consigner_api::client::ClusterClient;
-use consigner_devnet::history;
 use consigner_devnet::signing::{Chain, Duty, Signed, Vote, public_keys, sign};
 use consigner_net::ClientTls;
 use consigner_raft::NodeStatus;
@@ -225,8 +224,14 @@ fn named(printed: &str, keys: &[PublicKey]) -> Vec<PublicKey> {
     keys.iter().copied().filter(|key| printed.contains(&format!("{key} has records in the future"))).collect()
 }
 
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+struct Highest {
+    target: u64,
+    slot: u64,
+}
+
 /// The watermarks of one validator in the new cluster.
-fn marks(drill: &Drill, key: PublicKey) -> history::Highest {
+fn marks(drill: &Drill, key: PublicKey) -> Highest {
     let file = |name: &str| drill.path(&format!("new/certs/{name}.pem")).display().to_string();
     let endpoint = format!("https://127.0.0.1:{}", drill.base_port);
     let key = key.to_string();
@@ -235,7 +240,7 @@ fn marks(drill: &Drill, key: PublicKey) -> history::Highest {
     let (_, printed, said) = output(&shown.into_iter().chain(access).collect::<Vec<_>>());
     let answer: serde_json::Value = serde_json::from_str(&printed).expect(&said);
     let mark = |name: &str| answer["data"][0][name].as_str().unwrap().parse().unwrap();
-    history::Highest { target: mark("target_epoch"), slot: mark("slot") }
+    Highest { target: mark("target_epoch"), slot: mark("slot") }
 }
 
 /// Waits until every node reports three voters; a slow node is left out of a status.

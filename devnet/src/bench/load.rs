@@ -108,9 +108,7 @@ async fn work(node: ClusterClient, duties: Arc<Vec<Duty>>, next: Arc<AtomicUsize
         let sent = Instant::now();
         let answer = match sign(&node, duty).await {
             Ok(Signed::Signature(signature)) => Ok(signature),
-            Ok(Signed::Refused(reason)) => Err(format!("412 {reason}")),
-            Ok(Signed::Redirect(location)) => Err(format!("307 to {location} was not followed")),
-            Ok(Signed::Other(status, message)) => Err(format!("{status} {message}")),
+            Ok(other) => Err(other.to_string()),
             Err(error) => Err(one_line(&error)),
         };
         done.push((position, sent.elapsed(), answer));

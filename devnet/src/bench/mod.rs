@@ -19,12 +19,11 @@ pub use report::Report;
 
 use crate::deployment::Deployment;
 use crate::dev::Layout;
-use crate::faults::{self, FaultError};
-use crate::history::highest;
+use crate::faults;
+use crate::history::first_free_epoch;
 use crate::signing::{Chain, Duty, Vote, public_keys};
-use consigner_api::client::CallError;
-use consigner_node::config::NetworkConfig;
-use consigner_node::serve::network::{self, ChainError};
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
 use consigner_rules::{Epoch, PublicKey};
 use report::Kills;
 use std::path::{Path, PathBuf};
@@ -47,42 +46,11 @@ pub struct BenchOptions {
     pub kills: usize,
 }
 
-/// A failure of the benchmark.
-#[derive(Debug, thiserror::Error)]
-pub enum BenchError {
-    /// No running cluster in the directory.
-    #[error(transparent)]
-    Deployment(#[from] crate::deployment::DeploymentError),
-    /// The directory was not created by `consigner dev`.
-    #[error("{} was not made by `consigner dev`", .0.display())]
-    NotDev(PathBuf),
-    /// The cluster does not answer.
-    #[error(transparent)]
-    Call(#[from] CallError),
-    /// The leader kill test failed.
-    #[error(transparent)]
-    Fault(#[from] FaultError),
-    /// The cluster's chain cannot be determined.
-    #[error(transparent)]
-    Chain(#[from] ChainError),
-    /// Fewer keys than asked for.
-    #[error("the cluster holds {held} keys, {asked} were asked for: start `consigner dev` with --validators {asked}")]
-    TooFewKeys {
-        /// Keys held.
-        held: usize,
-        /// Keys asked for.
-        asked: usize,
-    },
-    /// A node's CPU time cannot be read.
-    #[error("the CPU time of a node process cannot be read")]
-    Cpu(#[source] std::io::Error),
-}
-
 /// Nodes publish metrics every second; wait slightly longer to include the last one.
 const METRICS_LAG: Duration = Duration::from_millis(1_300);
 
 /// Runs the slots, then the leader kills. Failed requests are counted and do not fail the run.
-pub async fn run(options: &BenchOptions) -> Result<Report, BenchError> {
+pub async fn run(options: &BenchOptions) -> Result<Report> {
     let deployment = Deployment::read(&options.dir)?;
     let chain = chain(&options.dir)?;
     let admin = deployment.admin()?;
@@ -90,12 +58,10 @@ pub async fn run(options: &BenchOptions) -> Result<Report, BenchError> {
     let mut keys = public_keys(&signer).await?;
     let asked = options.validators.unwrap_or(keys.len()).max(1);
     if keys.len() < asked {
-        return Err(BenchError::TooFewKeys { held: keys.len(), asked });
+        bail!("the cluster holds only {} keys: start `consigner dev` with --validators {asked}", keys.len());
     }
     keys.truncate(asked);
-    let signed = highest(&admin).await?;
-    let above = signed.target.max(chain.network().epoch_at_slot(signed.slot)) + 2;
-    let first_epoch = above.max(chain.newest_fork_epoch() + 2);
+    let first_epoch = first_free_epoch(&admin, &chain).await?;
     let leader = faults::leader(&admin).await?;
     let before = scrape::all(&deployment).await;
     let bench = slot::Bench::new(options, &deployment, &chain, &signer, &keys, first_epoch);
@@ -109,21 +75,12 @@ pub async fn run(options: &BenchOptions) -> Result<Report, BenchError> {
 }
 
 /// The chain that the directory's cluster signs for.
-fn chain(dir: &Path) -> Result<Chain, BenchError> {
-    let not_dev = || BenchError::NotDev(dir.to_owned());
-    let layout = Layout::open(dir).map_err(|_| not_dev())?;
-    let plan = layout.read_plan().ok().flatten().ok_or_else(not_dev)?;
-    let config = NetworkConfig::new(plan.network, plan.genesis_validators_root);
-    let (network, root) = network::load(&config)?;
-    Ok(Chain::new(network, root))
+fn chain(dir: &Path) -> Result<Chain> {
+    let plan = Layout::open(dir)?.read_plan()?;
+    plan.with_context(|| format!("{} was not made by `consigner dev`", dir.display()))?.chain()
 }
 
-async fn kill(
-    options: &BenchOptions,
-    chain: &Chain,
-    keys: &[PublicKey],
-    first_epoch: Epoch,
-) -> Result<Option<Kills>, BenchError> {
+async fn kill(options: &BenchOptions, chain: &Chain, keys: &[PublicKey], first_epoch: Epoch) -> Result<Option<Kills>> {
     if options.kills == 0 {
         return Ok(None);
     }

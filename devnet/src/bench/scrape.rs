@@ -31,12 +31,7 @@ pub struct Counters {
 
 /// Scrapes every node, skipping those that do not respond.
 pub async fn all(deployment: &Deployment) -> Scraped {
-    let tls = consigner_net::ClientTls {
-        cert: deployment.client_cert.clone(),
-        key: deployment.client_key.clone(),
-        ca: deployment.ca.clone(),
-    };
-    let Ok(tls) = client_config(&tls, ALPN_API) else { return Scraped::new() };
+    let Ok(tls) = client_config(&deployment.signer_tls(), ALPN_API) else { return Scraped::new() };
     let client = HttpsClient::new(tls, 1);
     let mut scraped = Scraped::new();
     for node in &deployment.nodes {

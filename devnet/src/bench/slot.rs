@@ -1,11 +1,12 @@
 //! Simulates the signing load of mainnet slots.
 
+use super::BenchOptions;
 use super::cpu::Usage;
 use super::load::{Burst, Tally, burst};
-use super::{BenchError, BenchOptions};
 use crate::deployment::Deployment;
 use crate::signing::{Chain, Duty, Vote};
 use consigner_api::client::ClusterClient;
+use consigner_base::error::{Context as _, Result};
 use consigner_keys::development::ReferenceSigner;
 use consigner_rules::{Epoch, PublicKey, Root, Signature, Slot};
 use std::collections::BTreeMap;
@@ -21,7 +22,7 @@ const SYNC_SHARE: usize = 64;
 const AGGREGATORS: usize = 16;
 
 /// Plain signatures timed after each slot; their overall median is the baseline.
-const YARDSTICKS_PER_SLOT: u64 = 16;
+const BASELINES_PER_SLOT: u64 = 16;
 
 /// The duties, as the report names them.
 pub const DUTIES: [&str; 6] =
@@ -69,9 +70,9 @@ impl<'b> Bench<'b> {
     }
 
     /// Runs all slots.
-    pub async fn play(&self) -> Result<Measured, BenchError> {
+    pub async fn play(&self) -> Result<Measured> {
         let mut measured = Measured { pids: self.pids.clone(), ..Measured::default() };
-        let yardstick = ReferenceSigner::new();
+        let reference = ReferenceSigner::new();
         self.warm_up().await;
         for number in 0..self.options.slots {
             let before = self.usage()?;
@@ -81,7 +82,7 @@ impl<'b> Bench<'b> {
             for (pid, used) in self.usage()?.since(&before) {
                 *measured.cpu.entry(pid).or_insert(0) += used;
             }
-            measure_plain(&yardstick, number, &mut measured.plain_us);
+            measure_plain(&reference, number, &mut measured.plain_us);
         }
         Ok(measured)
     }
@@ -101,7 +102,7 @@ impl<'b> Bench<'b> {
         }
     }
 
-    async fn play_slot(&self, number: u64, measured: &mut Measured) -> Result<(), BenchError> {
+    async fn play_slot(&self, number: u64, measured: &mut Measured) -> Result<()> {
         let slot = self.slot(number);
         let proposer = [&self.keys[usize::try_from(number).unwrap_or(0) % self.keys.len()]];
         let randao = self.burst(proposer, |_| self.chain.randao(slot)).await;
@@ -171,9 +172,9 @@ impl<'b> Bench<'b> {
         self.chain.first_slot(self.first_epoch + number / per_epoch) + number % per_epoch
     }
 
-    fn usage(&self) -> Result<Usage, BenchError> {
+    fn usage(&self) -> Result<Usage> {
         let pids: Vec<u32> = self.pids.values().copied().collect();
-        Usage::read(&pids).map_err(BenchError::Cpu)
+        Usage::read(&pids).context("the CPU time of a node process cannot be read")
     }
 }
 
@@ -184,13 +185,13 @@ impl Measured {
 }
 
 /// The cluster is idle meanwhile, so wall time equals CPU time; the median discards interrupted samples.
-fn measure_plain(yardstick: &ReferenceSigner, slot: u64, into: &mut Vec<f64>) {
-    for number in 0..YARDSTICKS_PER_SLOT {
+fn measure_plain(reference: &ReferenceSigner, slot: u64, into: &mut Vec<f64>) {
+    for number in 0..BASELINES_PER_SLOT {
         let mut root = Root([0; 32]);
         root.0[..8].copy_from_slice(&slot.to_le_bytes());
         root.0[8..16].copy_from_slice(&number.to_le_bytes());
         let begun = Instant::now();
-        std::hint::black_box(yardstick.sign_plain(std::hint::black_box(&root)));
+        std::hint::black_box(reference.sign_plain(std::hint::black_box(&root)));
         into.push(begun.elapsed().as_secs_f64() * 1e6);
     }
 }

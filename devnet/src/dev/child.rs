@@ -11,20 +11,22 @@ use std::fs::OpenOptions;
 use std::io;
 use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
-use tokio::process::{Child, Command};
+use tokio::process::{Child, ChildStdin, Command};
 
 /// Bytes read from the end of a log to find why a node died.
 const LOG_TAIL_BYTES: u64 = 4096;
 
 /// A running node.
 #[derive(Debug)]
-pub struct Running {
+pub struct NodeProcess {
     child: Child,
+    /// Kept out of `child`, because tokio's `Child::wait` would close it, which stops the node.
+    _stdin: Option<ChildStdin>,
     /// Its process id.
     pub pid: u32,
 }
 
-impl Running {
+impl NodeProcess {
     /// Starts the node's process; its output goes to its log only.
     pub fn start(layout: &Layout, id: u64) -> io::Result<Self> {
         let log = OpenOptions::new().create(true).append(true).open(layout.log(id))?;
@@ -37,55 +39,21 @@ impl Running {
         command.stdin(Stdio::piped()).stdout(log.try_clone()?).stderr(log);
         // Ctrl-C in the terminal goes to the supervisor, which stops the nodes in order.
         command.process_group(0).kill_on_drop(true);
-        let child = command.spawn()?;
+        let mut child = command.spawn()?;
         let pid = child.id().ok_or_else(|| io::Error::other("the node ended at once"))?;
-        Ok(Self { child, pid })
+        Ok(Self { _stdin: child.stdin.take(), child, pid })
     }
 
     /// Waits for the process to exit. Cancel-safe.
     pub async fn wait(&mut self) -> io::Result<ExitStatus> {
-        // tokio's `Child::wait` closes stdin first, which would stop the node, so take it out.
-        let stdin = self.child.stdin.take();
-        let ended = WaitWithStdin { child: &mut self.child, stdin };
-        ended.wait().await
+        self.child.wait().await
     }
 
-    /// Asks it to stop.
-    pub fn terminate(&self) {
-        self.signal(Signal::TERM);
-    }
-
-    /// Kills it immediately.
-    pub fn kill(&self) {
-        self.signal(Signal::KILL);
-    }
-
-    fn signal(&self, signal: Signal) {
+    /// Sends a signal, unless the process has ended.
+    pub fn signal(&self, signal: Signal) {
         // The process is not reaped before `wait` returned, so the id cannot be another process's.
         if self.child.id().is_some() {
             signal_pid(self.pid, signal);
-        }
-    }
-}
-
-/// Restores the child's stdin when the wait is cancelled.
-struct WaitWithStdin<'c> {
-    child: &'c mut Child,
-    stdin: Option<tokio::process::ChildStdin>,
-}
-
-impl WaitWithStdin<'_> {
-    async fn wait(mut self) -> io::Result<ExitStatus> {
-        let status = self.child.wait().await;
-        drop(self.stdin.take());
-        status
-    }
-}
-
-impl Drop for WaitWithStdin<'_> {
-    fn drop(&mut self) {
-        if let Some(stdin) = self.stdin.take() {
-            self.child.stdin = Some(stdin);
         }
     }
 }

@@ -2,24 +2,21 @@
 //!
 //! New nodes join as in production, with a join token and `cluster add`.
 
-use super::layout::{Layout, Plan, node_name};
+use super::layout::{Layout, Plan};
 use super::supervisor::Supervisor;
-use super::{CLUSTER_SIZES, DevError, Ended, io, node_config, say};
+use crate::faults::until_up;
+use crate::output::say;
 use consigner_api::client::{CallError, ClusterClient, admin};
 use consigner_api::wire::{
     CreateJoinToken, MemberIds, MembershipChange, NewJoinToken, NewMember, PromoteMembers, path,
 };
+use consigner_base::error::{Context as _, Result};
 use consigner_node::files;
-use http::StatusCode;
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// Pause before retrying after a transient failure.
 const RETRY: Duration = Duration::from_millis(200);
-
-/// How long a new node may take to answer.
-const PROBE: Duration = Duration::from_secs(2);
 
 /// Lifetime of a join token. It can be short, because the node is already running.
 const TOKEN_LIFETIME_S: u64 = 600;
@@ -33,45 +30,35 @@ const MEMBERSHIP_POLL: Duration = Duration::from_secs(1);
 /// Consecutive checks in which the leader must omit a node before it counts as removed.
 const ABSENT_CHECKS: u32 = 3;
 
-/// Extends the plan to more nodes.
-pub(super) fn extend(plan: &mut Plan, nodes: u64) -> Result<(), DevError> {
-    if !CLUSTER_SIZES.contains(&nodes) {
-        return Err(DevError::Usage(format!("--nodes {nodes}: a cluster has 1, 3, 5 or 7 nodes")));
-    }
-    plan.joined = Some(plan.joined.unwrap_or(plan.nodes));
-    plan.nodes = nodes;
-    if plan.ports_fit() { Ok(()) } else { Err(DevError::Usage("--nodes: not enough ports above the base port".into())) }
-}
+type Called<T> = std::result::Result<T, CallError>;
 
 /// Adds the nodes that have not joined yet, one at a time.
-pub(super) async fn join_missing(layout: &Layout, plan: &mut Plan, admin: &ClusterClient) -> Result<(), DevError> {
+pub(super) async fn join_missing(layout: &Layout, plan: &mut Plan, admin: &ClusterClient) -> Result<()> {
     let Some(joined) = plan.joined else { return Ok(()) };
     for id in joined + 1..=plan.nodes {
         say(&format!("node {id} joins"));
         join(layout, plan, admin, id).await?;
         plan.joined = Some(id);
-        layout.write_plan(plan).map_err(io("dev.json"))?;
+        layout.write_plan(plan)?;
     }
     plan.joined = None;
-    layout.write_plan(plan).map_err(io("dev.json"))
+    layout.write_plan(plan)
 }
 
-async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> Result<(), DevError> {
-    let url = format!("https://{}", plan.api_addr(id));
-    while admin.only(&url).probe("/upcheck", PROBE).await != Some(StatusCode::OK) {
-        tokio::time::sleep(RETRY).await;
-    }
+async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> Result<()> {
+    until_up(admin, &plan.api_url(id)).await;
     // Ask only members; the other nodes know nothing yet.
-    let members = &members_client(layout, plan, admin, id)?;
+    let mut deployment = layout.deployment(plan);
+    deployment.nodes.retain(|node| node.id < id);
+    let members = if deployment.nodes.is_empty() { admin.clone() } else { deployment.admin()? };
     loop {
-        let tried = match standing(members, id).await {
-            Ok(Standing::Voter) => return Ok(()),
-            Ok(Standing::Learner) => {
-                members
-                    .post(path::MEMBERS_PROMOTE, &PromoteMembers { id: MemberIds::One(id), catch_up_s: CATCH_UP_S })
-                    .await
+        let tried = match leaders_view(&members).await.map(Option::unwrap_or_default) {
+            Ok((voters, _)) if voters.contains(&id) => return Ok(()),
+            Ok((_, learners)) if learners.contains(&id) => {
+                let promote = PromoteMembers { id: MemberIds::One(id), catch_up_s: CATCH_UP_S };
+                members.post(path::MEMBERS_PROMOTE, &promote).await
             }
-            Ok(Standing::Stranger) => take_in(layout, plan, members, id).await?,
+            Ok(_) => add(layout, plan, &members, id).await?,
             Err(error) => Err(error),
         };
         match tried {
@@ -85,52 +72,22 @@ async fn join(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> R
     }
 }
 
-fn members_client(layout: &Layout, plan: &Plan, admin: &ClusterClient, id: u64) -> Result<ClusterClient, DevError> {
-    let mut deployment = layout.deployment(plan);
-    deployment.nodes.retain(|node| node.id < id);
-    if deployment.nodes.is_empty() { Ok(admin.clone()) } else { Ok(deployment.admin()?) }
-}
-
-async fn take_in(
-    layout: &Layout,
-    plan: &Plan,
-    members: &ClusterClient,
-    id: u64,
-) -> Result<Result<MembershipChange, CallError>, DevError> {
+/// Gives the node a join token and adds it. The inner error is the cluster's, and may pass.
+async fn add(layout: &Layout, plan: &Plan, members: &ClusterClient, id: u64) -> Result<Called<MembershipChange>> {
     let request = CreateJoinToken { node: id, expires_in_s: TOKEN_LIFETIME_S };
     let made: NewJoinToken = match members.post(path::JOIN_TOKENS, &request).await {
         Ok(made) => made,
         Err(error) => return Ok(Err(error)),
     };
-    files::replace(&layout.join_token(id), made.token.0.as_bytes(), files::SECRET).map_err(io("a join token"))?;
-    let new = NewMember {
-        id,
-        peer_addr: Some(plan.peer_addr(id)),
-        api_url: format!("https://{}", plan.api_addr(id)),
-        promote: true,
-        catch_up_s: CATCH_UP_S,
-    };
+    files::replace(&layout.join_token(id), made.token.0.as_bytes(), files::SECRET)
+        .context("a join token cannot be written")?;
+    let peer_addr = Some(plan.peer_addr(id));
+    let new = NewMember { id, peer_addr, api_url: plan.api_url(id), promote: true, catch_up_s: CATCH_UP_S };
     Ok(members.post(path::MEMBERS_ADD, &new).await)
 }
 
-enum Standing {
-    Voter,
-    Learner,
-    Stranger,
-}
-
-/// A node's membership status according to the leader.
-async fn standing(members: &ClusterClient, id: u64) -> Result<Standing, CallError> {
-    let (voters, learners) = leaders_view(members).await?.unwrap_or_default();
-    Ok(match (voters.contains(&id), learners.contains(&id)) {
-        (true, _) => Standing::Voter,
-        (false, true) => Standing::Learner,
-        (false, false) => Standing::Stranger,
-    })
-}
-
 /// Voters and learners according to the leader, if one is known.
-async fn leaders_view(client: &ClusterClient) -> Result<Option<(BTreeSet<u64>, BTreeSet<u64>)>, CallError> {
+async fn leaders_view(client: &ClusterClient) -> Called<Option<(BTreeSet<u64>, BTreeSet<u64>)>> {
     let status = admin::status(client).await?;
     let leader = status.leader();
     let view = status.nodes.into_iter().find(|node| Some(node.id) == leader).and_then(|node| node.status);
@@ -138,11 +95,7 @@ async fn leaders_view(client: &ClusterClient) -> Result<Option<(BTreeSet<u64>, B
 }
 
 /// Stops nodes as they are removed from the membership, for as long as the cluster runs.
-pub(super) async fn stop_removed_nodes(
-    layout: &Layout,
-    plan: &mut Plan,
-    supervisor: &Supervisor,
-) -> Result<Ended, DevError> {
+pub(super) async fn stop_removed_nodes(layout: &Layout, plan: &mut Plan, supervisor: &Supervisor) -> Result<()> {
     let mut known = BTreeSet::new();
     let mut missed: BTreeMap<u64, u32> = BTreeMap::new();
     loop {
@@ -162,21 +115,8 @@ pub(super) async fn stop_removed_nodes(
                 say(&format!("node {node} was removed from the cluster and is stopped"));
                 supervisor.dismiss(node);
                 plan.removed.insert(node);
-                layout.write_plan(plan).map_err(io("dev.json"))?;
+                layout.write_plan(plan)?;
             }
         }
     }
-}
-
-/// Prepares an extra node, configured like node 1, in an existing `consigner dev` directory: its certificate, join
-/// token and configuration. Returns the configuration's path. The caller starts `consigner run --config` and adds the
-/// node.
-pub fn prepare_node(dir: &Path, id: u64, join_token: &str) -> Result<PathBuf, DevError> {
-    let layout = Layout::open(dir).map_err(io(&format!("directory {}", dir.display())))?;
-    let plan = layout.read_plan().map_err(io("dev.json"))?;
-    let plan = plan.ok_or_else(|| DevError::Usage(format!("{} holds no cluster", dir.display())))?;
-    layout.certificates().ensure([node_name(id).as_str()].into_iter())?;
-    node_config::write_like_first(&layout, &plan, id).map_err(io(&format!("configuration of node {id}")))?;
-    files::replace(&layout.join_token(id), join_token.as_bytes(), files::SECRET).map_err(io("the join token"))?;
-    Ok(layout.config(id))
 }

@@ -1,8 +1,13 @@
 //! The directory layout of a development cluster, and the plan that persists across starts.
 
 use crate::deployment::{Deployment, NodeEntry};
+use crate::signing::Chain;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
 use consigner_node::certs::CertificateDir;
+use consigner_node::config::NetworkConfig;
 use consigner_node::files;
+use consigner_node::serve::network;
 use consigner_rules::primitives::{ClusterId, Root};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -54,9 +59,9 @@ pub struct Layout {
 
 impl Layout {
     /// Opens a directory, creating it if needed.
-    pub fn open(dir: &Path) -> std::io::Result<Self> {
-        std::fs::create_dir_all(dir)?;
-        Ok(Self { dir: dir.canonicalize()? })
+    pub fn open(dir: &Path) -> Result<Self> {
+        let opened = std::fs::create_dir_all(dir).and_then(|()| dir.canonicalize());
+        Ok(Self { dir: opened.with_context(|| format!("directory {} cannot be used", dir.display()))? })
     }
 
     /// The certificates.
@@ -102,25 +107,25 @@ impl Layout {
     }
 
     /// Reads the stored plan, if any. Fails if it has another format version.
-    pub fn read_plan(&self) -> std::io::Result<Option<Plan>> {
+    pub fn read_plan(&self) -> Result<Option<Plan>> {
         let path = self.dir.join(PLAN_FILE);
+        let unreadable = || format!("{} cannot be read", path.display());
         let text = match std::fs::read(&path) {
-            Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error),
+            read => read.with_context(unreadable)?,
         };
-        let plan: Plan = serde_json::from_slice(&text).map_err(std::io::Error::other)?;
-        if plan.format == PLAN_FORMAT {
-            Ok(Some(plan))
-        } else {
-            Err(std::io::Error::other(format!("{} has format {}", path.display(), plan.format)))
+        let plan: Plan = serde_json::from_slice(&text).with_context(unreadable)?;
+        if plan.format != PLAN_FORMAT {
+            bail!("{} has format {}, which this version does not read: use another --dir", path.display(), plan.format);
         }
+        Ok(Some(plan))
     }
 
     /// Stores the plan.
-    pub fn write_plan(&self, plan: &Plan) -> std::io::Result<()> {
-        let text = serde_json::to_vec_pretty(plan).map_err(std::io::Error::other)?;
-        files::replace(&self.dir.join(PLAN_FILE), &text, files::PUBLIC)
+    pub fn write_plan(&self, plan: &Plan) -> Result<()> {
+        let path = self.dir.join(PLAN_FILE);
+        files::replace(&path, &serde_json::to_vec_pretty(plan)?, files::PUBLIC)
+            .with_context(|| format!("{} cannot be written", path.display()))
     }
 
     /// The content of `cluster.json`, with process ids still 0.
@@ -132,7 +137,7 @@ impl Layout {
             .map(|id| NodeEntry {
                 id,
                 pid: 0,
-                api_url: format!("https://{}", plan.api_addr(id)),
+                api_url: plan.api_url(id),
                 peer_addr: plan.peer_addr(id),
                 metrics_url: format!("http://{}/metrics", plan.metrics_addr(id)),
                 data_dir: self.node(id).join("data"),
@@ -157,32 +162,38 @@ pub fn node_name(id: u64) -> String {
 
 impl Plan {
     /// A new plan with a random cluster id.
-    pub fn new(nodes: u64, base_port: u16, network: String) -> Result<Self, getrandom::Error> {
+    pub fn new(nodes: u64, base_port: u16, network: String) -> Result<Self> {
         let mut id = [0; ClusterId::LENGTH];
-        getrandom::fill(&mut id)?;
-        let cluster_id = ClusterId(id);
-        let genesis_validators_root = None;
-        let format = PLAN_FORMAT;
-        let initialised = false;
-        let joined = None;
-        let removed = BTreeSet::new();
+        getrandom::fill(&mut id).map_err(std::io::Error::from).context("the system has no randomness")?;
         Ok(Self {
-            format,
-            cluster_id,
+            format: PLAN_FORMAT,
+            cluster_id: ClusterId(id),
             nodes,
             base_port,
             network,
-            genesis_validators_root,
-            initialised,
-            joined,
-            removed,
+            genesis_validators_root: None,
+            initialised: false,
+            joined: None,
+            removed: BTreeSet::new(),
         })
+    }
+
+    /// The chain that the cluster signs for.
+    pub fn chain(&self) -> Result<Chain> {
+        let (network, root) = network::load(&NetworkConfig::new(self.network.clone(), self.genesis_validators_root))?;
+        Ok(Chain::new(network, root))
     }
 
     /// `127.0.0.1:PORT` of a node's API.
     #[must_use]
     pub fn api_addr(&self, id: u64) -> String {
         self.addr(id, 0)
+    }
+
+    /// The URL of a node's API.
+    #[must_use]
+    pub fn api_url(&self, id: u64) -> String {
+        format!("https://{}", self.api_addr(id))
     }
 
     /// `127.0.0.1:PORT` for a node's peer traffic.
@@ -197,9 +208,9 @@ impl Plan {
         self.addr(id, 2)
     }
 
-    fn addr(&self, id: u64, door: u16) -> String {
+    fn addr(&self, id: u64, offset: u16) -> String {
         let node = u16::try_from(id.saturating_sub(1)).unwrap_or(u16::MAX);
-        let port = self.base_port.saturating_add(node.saturating_mul(PORTS_PER_NODE)).saturating_add(door);
+        let port = self.base_port.saturating_add(node.saturating_mul(PORTS_PER_NODE)).saturating_add(offset);
         format!("127.0.0.1:{port}")
     }
 

@@ -13,26 +13,26 @@ mod supervisor;
 mod tests;
 
 pub use crate::faults::signal_pid;
-pub use growth::prepare_node;
-pub use layout::{Layout, Plan, node_name};
-pub use supervisor::Supervisor;
+pub(crate) use layout::Layout;
 
 use crate::output::say;
-use consigner_api::client::CallError;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error};
 use consigner_keys::LocalSealer;
 use consigner_keys::source::LoosePermissions;
+use consigner_node::config;
 use consigner_node::config::tree::Tree;
-use consigner_node::config::{self, NetworkConfig};
-use consigner_node::serve::import::{ImportError, raw_secrets};
-use consigner_node::serve::network::{self, ChainError};
+use consigner_node::serve::import::raw_secrets;
 use consigner_node::serve::preflight;
 use consigner_node::user::User;
 use consigner_rules::primitives::Root;
+use layout::{Plan, node_name};
 use rustix::fs::{FlockOperation, flock};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use tokio::signal::unix::{Signal, SignalKind, signal};
+use supervisor::Supervisor;
+use tokio::signal::unix::{SignalKind, signal};
 
 /// Sizes that make sense: an even number of voters only adds a node that can fail.
 const CLUSTER_SIZES: [u64; 4] = [1, 3, 5, 7];
@@ -65,108 +65,55 @@ pub struct DevOptions {
     pub tour: bool,
 }
 
-/// A failure of `consigner dev`.
-#[derive(Debug, thiserror::Error)]
+/// A failure of `consigner dev`. `?` converts any other error into [`Self::Failed`].
+#[derive(Debug)]
 pub enum DevError {
-    /// A file operation in the directory failed.
-    #[error("{what}")]
-    File {
-        /// The operation.
-        what: String,
-        /// The I/O error.
-        source: std::io::Error,
-    },
-    /// Another supervisor holds the directory.
-    #[error("another `consigner dev` runs in {}", .0.display())]
-    Busy(PathBuf),
-    /// The directory holds another cluster than the one asked for.
-    #[error("{} holds a cluster with {remembered}, but {asked} was requested: use another --dir", dir.display())]
-    OtherCluster {
-        /// The directory.
-        dir: PathBuf,
-        /// The stored setting.
-        remembered: String,
-        /// The requested setting.
-        asked: String,
-    },
-    /// An invalid size or port.
-    #[error("{0}")]
-    Usage(String),
-    /// The overlay is not YAML.
-    #[error("{}:{}: {}", file.display(), source.line, source.what)]
-    Overlay {
-        /// The file.
-        file: PathBuf,
-        /// The error and its line.
-        source: consigner_rules::yaml::YamlError,
-    },
-    /// The chain is not known.
-    #[error(transparent)]
-    Chain(#[from] ChainError),
-    /// The `--raw-keys` file is unusable.
-    #[error(transparent)]
-    RawKeys(#[from] ImportError),
-    /// A node would refuse its configuration.
-    #[error(transparent)]
-    Configuration(#[from] config::ConfigError),
-    /// A certificate error.
-    #[error(transparent)]
-    Certificate(#[from] consigner_node::certs::CertificateError),
-    /// The sealing key file cannot be created.
-    #[error("the sealing key file cannot be made")]
-    SealingKey(#[source] Box<dyn std::error::Error + Send + Sync>),
-    /// A call to the cluster failed.
-    #[error(transparent)]
-    Call(#[from] CallError),
+    /// The options, or a file that they name, are wrong.
+    Usage(Error),
+    /// Anything else.
+    Failed(Error),
 }
 
-/// How the command ended.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Ended {
-    /// Stopped by a signal, or the tour passed.
-    Well,
-    /// The tour failed.
-    Badly,
+impl<E: Into<Error>> From<E> for DevError {
+    fn from(error: E) -> Self {
+        Self::Failed(error.into())
+    }
+}
+
+fn usage(error: impl Into<Error>) -> DevError {
+    DevError::Usage(error.into())
 }
 
 /// Runs until a signal, or until the tour is over. Leaves nothing running on error.
-pub async fn run(options: DevOptions) -> Result<Ended, DevError> {
-    let mut stop = Stop::new().map_err(|source| DevError::File { what: "signals".to_owned(), source })?;
-    let prepared = prepare(&options)?;
-    let Prepared { layout, mut plan, _lock } = prepared;
+pub async fn run(options: DevOptions) -> Result<(), DevError> {
+    // Caught from here on, so that an early signal stops the nodes in order too.
+    let mut interrupt = signal(SignalKind::interrupt()).context("SIGINT cannot be caught")?;
+    let mut terminate = signal(SignalKind::terminate()).context("SIGTERM cannot be caught")?;
+    let Prepared { layout, mut plan, _lock } = prepare(&options)?;
     say(&format!("{} nodes in {}, logs in node*/log", plan.nodes, layout.dir.display()));
-    let supervisor = Supervisor::start(layout.clone(), layout.deployment(&plan)).map_err(io("the nodes"))?;
+    let supervisor = Supervisor::start(layout.clone(), layout.deployment(&plan))?;
+    let stopped = || if options.tour { Err(Error::new("the tour was interrupted")) } else { Ok(()) };
     let ended = tokio::select! {
         ended = serve(&options, &layout, &mut plan, &supervisor) => ended,
-        // An interrupted tour counts as failed.
-        () = stop.asked() => Ok(if options.tour { Ended::Badly } else { Ended::Well }),
+        _ = interrupt.recv() => stopped(),
+        _ = terminate.recv() => stopped(),
     };
     say("stopping all nodes");
     supervisor.stop().await;
-    ended
+    Ok(ended?)
 }
 
-async fn serve(
-    options: &DevOptions,
-    layout: &Layout,
-    plan: &mut Plan,
-    supervisor: &Supervisor,
-) -> Result<Ended, DevError> {
+async fn serve(options: &DevOptions, layout: &Layout, plan: &mut Plan, supervisor: &Supervisor) -> Result<(), Error> {
     let ready = bootstrap::until_ready(layout, plan, supervisor);
     if !options.tour {
         ready.await?;
         return growth::stop_removed_nodes(layout, plan, supervisor).await;
     }
-    match tokio::time::timeout(TOUR_READY_TIMEOUT, ready).await {
-        Ok(ready) => ready?,
-        Err(_late) => {
-            say(&format!("FAILED: the cluster was not ready within {} s", TOUR_READY_TIMEOUT.as_secs()));
-            return Ok(Ended::Badly);
-        }
-    }
-    let network = NetworkConfig::new(plan.network.clone(), plan.genesis_validators_root);
-    let held = crate::tour::run(&layout.dir, &network, &options.follower_requests).await;
-    Ok(if held { Ended::Well } else { Ended::Badly })
+    let Ok(ready) = tokio::time::timeout(TOUR_READY_TIMEOUT, ready).await else {
+        bail!("the cluster was not ready within {} s", TOUR_READY_TIMEOUT.as_secs());
+    };
+    ready?;
+    crate::tour::run(&layout.dir, plan.chain()?, &options.follower_requests).await
 }
 
 /// The files set up before the first process starts.
@@ -179,21 +126,28 @@ struct Prepared {
 
 fn prepare(options: &DevOptions) -> Result<Prepared, DevError> {
     let overlay = overlay(options.config_overlay.as_deref())?;
-    let layout = Layout::open(&options.dir).map_err(io(&format!("directory {}", options.dir.display())))?;
+    let layout = Layout::open(&options.dir)?;
     let lock = lock(&layout)?;
-    let plan = plan(options, &layout)?;
-    check(options, &plan)?;
+    let plan = match layout.read_plan()? {
+        Some(stored) => resume(stored, options, &layout).map_err(usage)?,
+        None => new_plan(options)?,
+    };
+    // Errors common to all nodes are reported once, before any of them starts.
+    plan.chain().map_err(usage)?;
+    if let Some(file) = &options.raw_keys {
+        raw_secrets(file, LoosePermissions::Warn).map_err(usage)?;
+    }
     let names: Vec<String> = (1..=plan.nodes).map(node_name).collect();
     layout.certificates().ensure(names.iter().map(String::as_str))?;
     if !layout.sealing_key().exists() {
-        LocalSealer::create_key_file(&layout.sealing_key()).map_err(|error| DevError::SealingKey(error.into()))?;
+        LocalSealer::create_key_file(&layout.sealing_key()).context("the sealing key file cannot be created")?;
     }
     for id in 1..=plan.nodes {
         node_config::write(&layout, &plan, options, &overlay, id)
-            .map_err(io(&format!("configuration of node {id}")))?;
+            .with_context(|| format!("the configuration of node {id} cannot be written"))?;
     }
     check_configurations(&layout, &plan)?;
-    layout.write_plan(&plan).map_err(io("dev.json"))?;
+    layout.write_plan(&plan)?;
     Ok(Prepared { layout, plan, _lock: lock })
 }
 
@@ -206,100 +160,70 @@ fn check_configurations(layout: &Layout, plan: &Plan) -> Result<(), DevError> {
         // The other nodes go on without one whose data is damaged.
         error.0.retain(|problem| !(problem.is_transient && problem.key == "node.data-dir"));
         if !error.0.is_empty() {
-            return Err(DevError::Configuration(error));
+            return Err(usage(error));
         }
     }
     Ok(())
 }
 
-/// Reports errors common to all nodes once, before any of them starts.
-fn check(options: &DevOptions, plan: &Plan) -> Result<(), DevError> {
-    let name_or_file = plan.network.clone();
-    let genesis_validators_root = plan.genesis_validators_root;
-    network::load(&NetworkConfig::new(name_or_file, genesis_validators_root))?;
-    if let Some(file) = &options.raw_keys {
-        raw_secrets(file, LoosePermissions::Warn)?;
-    }
-    Ok(())
-}
-
-fn lock(layout: &Layout) -> Result<File, DevError> {
+fn lock(layout: &Layout) -> Result<File, Error> {
     let path = layout.lock();
     let file = File::options().create(true).write(true).truncate(false).open(&path);
-    let file = file.map_err(io(&format!("lock file {}", path.display())))?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(_held) => Err(DevError::Busy(layout.dir.clone())),
+    let file = file.with_context(|| format!("lock file {} cannot be opened", path.display()))?;
+    if flock(&file, FlockOperation::NonBlockingLockExclusive).is_err() {
+        bail!("another `consigner dev` runs in {}", layout.dir.display());
     }
+    Ok(file)
 }
 
-/// The stored plan, which the options must not contradict, or a new one.
-fn plan(options: &DevOptions, layout: &Layout) -> Result<Plan, DevError> {
-    let remembered = layout.read_plan().map_err(io("dev.json"))?;
-    let Some(mut plan) = remembered else { return new_plan(options) };
-    let contradiction =
-        |remembered: String, asked: String| Err(DevError::OtherCluster { dir: layout.dir.clone(), remembered, asked });
+/// The stored plan, which the options may grow but not contradict.
+fn resume(mut plan: Plan, options: &DevOptions, layout: &Layout) -> Result<Plan, Error> {
     if let Some(nodes) = options.nodes.filter(|nodes| plan.initialised && *nodes > plan.nodes) {
-        growth::extend(&mut plan, nodes)?;
+        plan.joined = Some(plan.joined.unwrap_or(plan.nodes));
+        plan.nodes = nodes;
+        check_size(&plan)?;
     }
-    match options {
+    let (stored, asked) = match options {
         DevOptions { nodes: Some(nodes), .. } if *nodes != plan.nodes => {
-            contradiction(format!("{} nodes", plan.nodes), format!("--nodes {nodes}"))
+            (format!("{} nodes", plan.nodes), format!("--nodes {nodes}"))
         }
         DevOptions { base_port: Some(port), .. } if *port != plan.base_port => {
-            contradiction(format!("base port {}", plan.base_port), format!("--base-port {port}"))
+            (format!("base port {}", plan.base_port), format!("--base-port {port}"))
         }
         DevOptions { network: Some(network), .. } if *network != plan.network => {
-            contradiction(format!("network {}", plan.network), format!("--network {network}"))
+            (format!("network {}", plan.network), format!("--network {network}"))
         }
         DevOptions { genesis_validators_root: Some(root), .. } if Some(*root) != plan.genesis_validators_root => {
             let known =
-                plan.genesis_validators_root.map_or_else(|| "its network's".to_owned(), |root| root.to_string());
-            contradiction(format!("genesis validators root {known}"), format!("--genesis-validators-root {root}"))
+                plan.genesis_validators_root.map_or_else(|| "of its network".to_owned(), |root| root.to_string());
+            (format!("the genesis validators root {known}"), format!("--genesis-validators-root {root}"))
         }
-        _ => Ok(plan),
-    }
+        _ => return Ok(plan),
+    };
+    bail!("{} holds a cluster with {stored}, but {asked} was requested: use another --dir", layout.dir.display());
 }
 
 fn new_plan(options: &DevOptions) -> Result<Plan, DevError> {
-    let nodes = options.nodes.unwrap_or(3);
-    if !CLUSTER_SIZES.contains(&nodes) {
-        return Err(DevError::Usage(format!("--nodes {nodes}: a cluster has 1, 3, 5 or 7 nodes")));
-    }
     let network = options.network.clone().unwrap_or_else(|| "mainnet".to_owned());
-    let plan = Plan::new(nodes, options.base_port.unwrap_or(9000), network);
-    let mut plan = plan.map_err(|error| DevError::File { what: "random bytes".into(), source: error.into() })?;
+    let mut plan = Plan::new(options.nodes.unwrap_or(3), options.base_port.unwrap_or(9000), network)?;
     plan.genesis_validators_root = options.genesis_validators_root;
-    if plan.ports_fit() { Ok(plan) } else { Err(DevError::Usage("--base-port: not enough ports above it".into())) }
+    check_size(&plan).map_err(usage)?;
+    Ok(plan)
+}
+
+fn check_size(plan: &Plan) -> Result<(), Error> {
+    if !CLUSTER_SIZES.contains(&plan.nodes) {
+        bail!("--nodes {}: a cluster has 1, 3, 5 or 7 nodes", plan.nodes);
+    }
+    if !plan.ports_fit() {
+        bail!("--base-port {}: not enough ports above it for {} nodes", plan.base_port, plan.nodes);
+    }
+    Ok(())
 }
 
 fn overlay(file: Option<&Path>) -> Result<Tree, DevError> {
     let Some(file) = file else { return Ok(Tree::map()) };
-    let text = consigner_base::text::read(file, consigner_node::config::FILE_BYTES_MAX);
-    let text = text.map_err(io(&format!("overlay {}", file.display())))?;
-    Tree::parse(&text).map_err(|source| DevError::Overlay { file: file.to_owned(), source })
-}
-
-fn io(what: &str) -> impl FnOnce(std::io::Error) -> DevError {
-    let what = format!("{what} cannot be used");
-    move |source| DevError::File { what, source }
-}
-
-/// Catches SIGINT and SIGTERM from startup on.
-struct Stop {
-    interrupt: Signal,
-    terminate: Signal,
-}
-
-impl Stop {
-    fn new() -> std::io::Result<Self> {
-        Ok(Self { interrupt: signal(SignalKind::interrupt())?, terminate: signal(SignalKind::terminate())? })
-    }
-
-    async fn asked(&mut self) {
-        tokio::select! {
-            _ = self.interrupt.recv() => {}
-            _ = self.terminate.recv() => {}
-        }
-    }
+    let text = consigner_base::text::read(file, config::FILE_BYTES_MAX);
+    let text = text.with_context(|| format!("overlay {} cannot be read", file.display()))?;
+    Tree::parse(&text).map_err(|error| usage(Error::new(format!("{}:{}: {}", file.display(), error.line, error.what))))
 }

@@ -21,32 +21,6 @@ pub fn write(layout: &Layout, plan: &Plan, options: &DevOptions, overlay: &Tree,
     link(&dir)
 }
 
-/// Writes another node's configuration as a copy of node 1's, overlays included. The node joins with the token in its
-/// directory.
-pub fn write_like_first(layout: &Layout, plan: &Plan, id: u64) -> std::io::Result<()> {
-    let dir = layout.node(id);
-    std::fs::create_dir_all(&dir)?;
-    let text = std::fs::read_to_string(layout.config(1))?;
-    let mut tree = Tree::parse(&text).map_err(|error| std::io::Error::other(error.what))?;
-    let name = node_name(id);
-    let mut set = |path: &str, text: String| tree.set(path, Tree::text(text));
-    set("node.id", id.to_string());
-    set("node.name", name.clone());
-    set("cluster.join-token-file", JOIN_TOKEN_FILE.to_owned());
-    set("api.listen", plan.api_addr(id));
-    set("api.advertise-url", format!("https://{}", plan.api_addr(id)));
-    set("peer.listen", plan.peer_addr(id));
-    set("peer.advertise", plan.peer_addr(id));
-    set("metrics.listen", plan.metrics_addr(id));
-    for tls in ["api.tls", "peer.tls"] {
-        set(&format!("{tls}.cert"), format!("../certs/{name}.pem"));
-        set(&format!("{tls}.key"), format!("../certs/{name}-key.pem"));
-    }
-    let text = serde_saphyr::to_string(&tree).map_err(std::io::Error::other)?;
-    files::replace(&layout.config(id), format!("{HEAD}{text}").as_bytes(), files::PUBLIC)?;
-    link(&dir)
-}
-
 /// Scripts may look for `config` beside `data`, `log` and `pid`.
 fn link(dir: &Path) -> std::io::Result<()> {
     match std::os::unix::fs::symlink("config.yaml", dir.join("config")) {
@@ -74,7 +48,7 @@ fn tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
         set("genesis-validators-root", root.to_string());
     }
     set("api.listen", plan.api_addr(id));
-    set("api.advertise-url", format!("https://{}", plan.api_addr(id)));
+    set("api.advertise-url", plan.api_url(id));
     set("api.follower-requests", options.follower_requests.clone());
     // There is no load balancer to drain, and developers do not want to wait.
     set("api.drain-delay", "1ms".into());

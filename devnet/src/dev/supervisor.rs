@@ -1,9 +1,11 @@
 //! Keeps the nodes running, lists them in `cluster.json`, and stops them together.
 
-use super::child::{Running, last_log_line};
+use super::child::{NodeProcess, last_log_line};
 use super::layout::Layout;
-use super::say;
-use crate::deployment::Deployment;
+use crate::deployment::{Deployment, NodeEntry};
+use crate::output::say;
+use consigner_base::error::{Context as _, Result};
+use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::process::ExitStatus;
 use std::sync::{Arc, Mutex, PoisonError};
@@ -20,36 +22,32 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(12);
 /// The running nodes.
 pub struct Supervisor {
     shared: Arc<Shared>,
+    /// Stops a node, by its id.
+    stops: BTreeMap<u64, CancellationToken>,
     keepers: JoinSet<()>,
 }
 
 struct Shared {
     layout: Layout,
     deployment: Mutex<Deployment>,
-    stop: CancellationToken,
-    /// Cancels the supervision of one node, by node id.
-    dismissals: Mutex<BTreeMap<u64, CancellationToken>>,
 }
 
 impl Supervisor {
     /// Starts every node of the deployment and writes `cluster.json`. Leaves nothing running on error.
-    pub fn start(layout: Layout, mut deployment: Deployment) -> std::io::Result<Self> {
+    pub fn start(layout: Layout, mut deployment: Deployment) -> Result<Self> {
         let mut started = Vec::new();
         for node in &mut deployment.nodes {
-            let running = Running::start(&layout, node.id)?;
+            let running =
+                NodeProcess::start(&layout, node.id).with_context(|| format!("node {} cannot be started", node.id))?;
             node.pid = running.pid;
             started.push((node.id, running));
         }
-        deployment.write(&layout.dir).map_err(std::io::Error::other)?;
-        let deployment = Mutex::new(deployment);
-        let stop = CancellationToken::new();
-        let dismissals = started.iter().map(|(id, _)| (*id, stop.child_token())).collect();
-        let shared = Arc::new(Shared { layout, deployment, stop, dismissals: Mutex::new(dismissals) });
-        let mut keepers = JoinSet::new();
-        for (id, running) in started {
-            keepers.spawn(keep(shared.clone(), id, running));
-        }
-        Ok(Self { shared, keepers })
+        deployment.write(&layout.dir)?;
+        let shared = Arc::new(Shared { layout, deployment: Mutex::new(deployment) });
+        let stops: BTreeMap<_, _> = started.iter().map(|(id, _)| (*id, CancellationToken::new())).collect();
+        let keepers = started.into_iter().map(|(id, running)| keep(shared.clone(), id, running, stops[&id].clone()));
+        let keepers = keepers.collect();
+        Ok(Self { shared, stops, keepers })
     }
 
     /// The current nodes and their process ids.
@@ -60,23 +58,21 @@ impl Supervisor {
 
     /// Stops one node permanently and removes it from `cluster.json`.
     pub fn dismiss(&self, id: u64) {
-        self.shared.forget(id);
-        let dismissals = self.shared.dismissals.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(dismissal) = dismissals.get(&id) {
-            dismissal.cancel();
+        self.shared.update(|nodes| nodes.retain(|node| node.id != id));
+        if let Some(stop) = self.stops.get(&id) {
+            stop.cancel();
         }
     }
 
     /// Stops all nodes in parallel; returns when the last one is gone.
     pub async fn stop(mut self) {
-        self.shared.stop.cancel();
+        self.stops.values().for_each(CancellationToken::cancel);
         while self.keepers.join_next().await.is_some() {}
     }
 }
 
 /// Supervises one node until it is stopped.
-async fn keep(shared: Arc<Shared>, id: u64, mut running: Running) {
-    let dismissed = shared.dismissal(id);
+async fn keep(shared: Arc<Shared>, id: u64, mut running: NodeProcess, dismissed: CancellationToken) {
     loop {
         let ended = tokio::select! {
             ended = running.wait() => ended,
@@ -88,13 +84,13 @@ async fn keep(shared: Arc<Shared>, id: u64, mut running: Running) {
                 () = tokio::time::sleep(RESTART_PAUSE) => {}
                 () = dismissed.cancelled() => return,
             }
-            match Running::start(&shared.layout, id) {
+            match NodeProcess::start(&shared.layout, id) {
                 Ok(running) => break running,
                 Err(error) => say(&format!("node {id} cannot be started: {error}")),
             }
         };
         say(&format!("node {id} runs again, pid {}", running.pid));
-        shared.publish(id, running.pid);
+        shared.update(|nodes| nodes.iter_mut().filter(|node| node.id == id).for_each(|node| node.pid = running.pid));
     }
 }
 
@@ -110,38 +106,23 @@ fn describe_exit(layout: &Layout, id: u64, ended: std::io::Result<ExitStatus>) -
     }
 }
 
-async fn stop(id: u64, mut running: Running) {
-    running.terminate();
+async fn stop(id: u64, mut running: NodeProcess) {
+    running.signal(Signal::TERM);
     if tokio::time::timeout(STOP_TIMEOUT, running.wait()).await.is_err() {
         say(&format!("node {id} did not stop within {} s and is killed", STOP_TIMEOUT.as_secs()));
-        running.kill();
+        running.signal(Signal::KILL);
         let _reaped = running.wait().await;
     }
 }
 
 impl Shared {
-    /// Cancelled when the node is dismissed, or all are.
-    fn dismissal(&self, id: u64) -> CancellationToken {
-        let dismissals = self.dismissals.lock().unwrap_or_else(PoisonError::into_inner);
-        dismissals.get(&id).map_or_else(|| self.stop.child_token(), CancellationToken::clone)
-    }
-
-    fn forget(&self, id: u64) {
+    /// Changes the list of nodes and rewrites `cluster.json`.
+    fn update(&self, change: impl FnOnce(&mut Vec<NodeEntry>)) {
         let mut deployment = self.deployment.lock().unwrap_or_else(PoisonError::into_inner);
-        deployment.nodes.retain(|node| node.id != id);
-        if let Err(error) = deployment.write(&self.layout.dir) {
-            say(&consigner_base::error::one_line(&error));
-        }
-    }
-
-    fn publish(&self, id: u64, pid: u32) {
-        let mut deployment = self.deployment.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some(node) = deployment.nodes.iter_mut().find(|node| node.id == id) {
-            node.pid = pid;
-        }
+        change(&mut deployment.nodes);
         // Under the lock, so that the file never goes back to an older list.
         if let Err(error) = deployment.write(&self.layout.dir) {
-            say(&consigner_base::error::one_line(&error));
+            say(&error.to_string());
         }
     }
 }

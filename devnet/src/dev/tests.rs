@@ -20,6 +20,11 @@ fn options(dir: &Path) -> DevOptions {
     }
 }
 
+fn usage_error(options: &DevOptions) -> String {
+    let Err(DevError::Usage(error)) = prepare(options) else { panic!("no usage error") };
+    error.to_string()
+}
+
 #[test]
 fn ports_follow_the_contract() {
     let plan = Plan::new(3, 9000, "mainnet".into()).unwrap();
@@ -37,7 +42,8 @@ fn a_second_start_resumes_and_keeps_certificates() {
     let first = prepare(&options(dir.path())).unwrap();
     let ca = std::fs::read(dir.path().join("certs/ca.pem")).unwrap();
     let plan = first.plan.clone();
-    assert!(matches!(prepare(&options(dir.path())), Err(DevError::Busy(_))), "two supervisors in one directory");
+    let Err(DevError::Failed(busy)) = prepare(&options(dir.path())) else { panic!("two supervisors in one directory") };
+    assert!(busy.to_string().starts_with("another `consigner dev` runs"), "{busy}");
     drop(first);
     let second = prepare(&options(dir.path())).unwrap();
     assert_eq!(second.plan, plan);
@@ -54,7 +60,7 @@ fn another_cluster_in_the_directory_is_refused() {
         DevOptions { base_port: Some(9100), ..options(dir.path()) },
         DevOptions { network: Some("hoodi".into()), ..options(dir.path()) },
     ] {
-        assert!(matches!(prepare(&contradiction), Err(DevError::OtherCluster { .. })));
+        assert!(usage_error(&contradiction).ends_with("use another --dir"));
     }
     assert!(prepare(&DevOptions { nodes: Some(3), ..options(dir.path()) }).is_ok());
 }
@@ -63,7 +69,7 @@ fn another_cluster_in_the_directory_is_refused() {
 fn an_even_cluster_is_a_usage_error() {
     let dir = tempfile::tempdir().unwrap();
     let even = DevOptions { nodes: Some(4), ..options(dir.path()) };
-    assert!(matches!(prepare(&even), Err(DevError::Usage(_))));
+    assert!(usage_error(&even).starts_with("--nodes 4"));
 }
 
 #[test]
@@ -107,10 +113,8 @@ fn an_overlay_that_is_not_yaml_is_named_with_its_line() {
     let dir = tempfile::tempdir().unwrap();
     let overlay = dir.path().join("overlay.yaml");
     std::fs::write(&overlay, "a: 1\na: 2\n").unwrap();
-    let Err(error) = prepare(&DevOptions { config_overlay: Some(overlay), ..options(dir.path()) }) else {
-        panic!("accepted")
-    };
-    assert!(error.to_string().contains("overlay.yaml:2:"), "{error}");
+    let error = usage_error(&DevOptions { config_overlay: Some(overlay), ..options(dir.path()) });
+    assert!(error.contains("overlay.yaml:2:"), "{error}");
 }
 
 #[test]
@@ -141,11 +145,10 @@ fn what_every_node_would_refuse_is_said_once() {
     std::fs::write(&raw_keys, "# fine\n\nnot hexadecimal\n").unwrap();
     let network = dir.path().join("network.yaml");
     std::fs::write(&network, "PRESET_BASE: minimal\nSECONDS_PER_SLOT: 6\nGENESIS_FORK_VERSION: 0x00000001\n").unwrap();
-    let refused = |options: DevOptions| prepare(&options).err().map(|error| consigner_base::error::one_line(&error));
-    let bad_key = refused(DevOptions { raw_keys: Some(raw_keys.clone()), ..options(dir.path()) }).unwrap();
+    let bad_key = usage_error(&DevOptions { raw_keys: Some(raw_keys.clone()), ..options(dir.path()) });
     assert!(bad_key.starts_with(&format!("{}:3: a secret key is", raw_keys.display())), "{bad_key}");
     assert!(!bad_key.contains("not hexadecimal"), "a line may be a secret: {bad_key}");
     let other = tempfile::tempdir().unwrap();
     let no_root = DevOptions { network: Some(network.display().to_string()), ..options(other.path()) };
-    assert!(refused(no_root).unwrap().contains("set genesis-validators-root"));
+    assert!(usage_error(&no_root).contains("set genesis-validators-root"));
 }

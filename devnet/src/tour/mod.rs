@@ -5,40 +5,33 @@
 mod steps;
 
 use crate::deployment::Deployment;
-use crate::history::highest;
+use crate::history::first_free_epoch;
 use crate::output;
 use crate::signing::Chain;
+use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
-use consigner_node::config::NetworkConfig;
-use consigner_node::serve::network;
-use consigner_rules::{Epoch, PublicKey};
+use consigner_rules::PublicKey;
 use std::path::Path;
 use steps::Tour;
 
-/// Walks through everything; whether all of it held.
-pub async fn run(dir: &Path, network: &NetworkConfig, follower_requests: &str) -> bool {
-    let tour = match prepare(dir, network, follower_requests).await {
-        Ok(tour) => tour,
-        Err(reason) => {
-            tell(&format!("FAILED to begin: {reason}"));
-            return false;
-        }
-    };
-    let mut report = Report::default();
-    tour.walk(&mut report).await;
-    report.end()
+/// Runs all steps, and fails if any of them did.
+pub async fn run(dir: &Path, chain: Chain, follower_requests: &str) -> Result<(), Error> {
+    let tour = prepare(dir, chain, follower_requests).await.context("the tour cannot begin")?;
+    let mut scorecard = Scorecard::default();
+    tour.walk(&mut scorecard).await;
+    scorecard.end()
 }
 
 /// Counts passed and failed steps.
 #[derive(Debug, Default)]
-struct Report {
+struct Scorecard {
     held: usize,
     failed: Vec<String>,
 }
 
-impl Report {
+impl Scorecard {
     /// Prints one step and records its result.
-    fn step(&mut self, promise: &str, seen: Result<String, String>) {
+    fn step(&mut self, promise: &str, seen: Result<String, Error>) {
         match seen {
             Ok(seen) => {
                 self.held += 1;
@@ -56,13 +49,13 @@ impl Report {
         tell(&format!("skipped {promise}: {reason}"));
     }
 
-    fn end(&self) -> bool {
-        if self.failed.is_empty() {
-            tell(&format!("all {} promises held", self.held));
-        } else {
+    fn end(&self) -> Result<(), Error> {
+        if !self.failed.is_empty() {
             tell(&format!("{} held, {} FAILED: {}", self.held, self.failed.len(), self.failed.join("; ")));
+            bail!("the tour failed");
         }
-        self.failed.is_empty()
+        tell(&format!("all {} promises held", self.held));
+        Ok(())
     }
 }
 
@@ -70,17 +63,13 @@ fn tell(text: &str) {
     output::line(&format!("tour: {text}"));
 }
 
-async fn prepare(dir: &Path, network: &NetworkConfig, follower_requests: &str) -> Result<Tour, Error> {
-    let (network, root) = network::load(network)?;
-    let chain = Chain::new(network, root);
+async fn prepare(dir: &Path, chain: Chain, follower_requests: &str) -> Result<Tour, Error> {
     let deployment = Deployment::read(dir)?;
     let admin = deployment.admin()?;
     let signer = deployment.signer(4)?;
-    let highest = highest(&admin).await?;
     let keys = crate::signing::public_keys(&signer).await?;
     let key: PublicKey = *keys.first().context("the cluster holds no keys; start it with --validators 1 or more")?;
-    let signed: Epoch = highest.target.max(chain.network().epoch_at_slot(highest.slot));
-    let first_epoch = (signed + 2).max(chain.newest_fork_epoch() + 2);
+    let first_epoch = first_free_epoch(&admin, &chain).await?;
     Ok(Tour {
         dir: dir.to_owned(),
         nodes: deployment.nodes.len(),
