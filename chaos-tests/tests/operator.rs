@@ -100,7 +100,7 @@ clients:
     assert_said(
         &warned,
         0,
-        &["future-slots: 64 may refuse duties", "health checks", "hosts does not hold \"localhost\""],
+        &["future-slots: 64 may refuse duties", "health checks", "hosts does not include \"localhost\""],
     );
 
     let applied = site.command(&NODES, &["policy", "apply"], &[&site.write("policy.yaml", policy)]).await;
@@ -260,7 +260,7 @@ impl Site {
     async fn health_checks(&self, id: u64, policy: &str) -> u64 {
         let ended = self.fleet.cli(&[id]).run(&["policy", "apply"], &[policy, "--dry-run"]).await.unwrap();
         let said = format!("{}{}", ended.stdout, ended.stderr);
-        let before_count = format!("{HAPROXY_SOURCE}, from which this node had ");
+        let before_count = format!("{HAPROXY_SOURCE}, which sent this node ");
         let (_, rest) = said.split_once(&before_count).unwrap_or_else(|| panic!("no count in:\n{said}"));
         rest.split(' ').next().unwrap().parse().unwrap()
     }

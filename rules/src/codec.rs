@@ -35,7 +35,7 @@ pub enum DecodeError {
     #[error("written by a newer binary, or damaged: run a newer binary ({0})")]
     Unknown(String),
     /// Bytes follow the record.
-    #[error("{0} bytes follow the record")]
+    #[error("{0} unexpected bytes follow the record")]
     Trailing(usize),
 }
 

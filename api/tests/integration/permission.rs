@@ -155,7 +155,7 @@ async fn the_table_of_doors_and_callers_under_a_policy() {
         row(api, "a client", get(KEYSTORES).by("client"), 403, "does not grant keymanager.list to vc"),
         row(api, "how a reload went", get("/reload").by("admin"), 200, "idle"),
         row(api, "how a reload went", get("/reload").by("client"), 200, "idle"),
-        row(api, "how a reload went", get("/reload").by("stranger"), 403, "knows no client"),
+        row(api, "how a reload went", get("/reload").by("stranger"), 403, "no client of the policy matches"),
         row(api, "health is for everybody", get("/upcheck").by("stranger"), 200, "OK"),
         // The API port: tokens on top.
         row(api, "a token on top", sign(0, &vote).by("stranger").bearer(&signs), 200, "0x"),
@@ -306,7 +306,7 @@ async fn this_nodes_own_lists_only_take_away() {
     let row = |door, who, ask, status, says| Row { door, who, ask, status, says };
     check(vec![
         row(&named, "not named here", sign(0, &vote).by("client"), 403, "api.clients of this node"),
-        row(&named, "named, not in the policy", sign(0, &vote).by("other"), 403, "the policy knows no client"),
+        row(&named, "named, not in the policy", sign(0, &vote).by("other"), 403, "no client of the policy matches"),
         // A certificate that grants nothing is no worse than no certificate.
         row(&named_tokens, "not named here, with a token", sign(0, &vote).by("client").bearer(&signs), 200, "0x"),
         row(&named_tokens, "a token alone", sign(0, &vote).without_certificate().bearer(&signs), 200, "0x"),
@@ -328,7 +328,7 @@ async fn this_nodes_own_lists_only_take_away() {
         row(&api, "its CA", status().with_certificate(own_ca("admin")), 200, "nodes"),
         row(&api, "its CA, no right", status().with_certificate(own_ca("client")), 403, "admin.status to vc"),
         row(&api, "signing needs no such CA", sign(0, &vote).by("client"), 200, "0x"),
-        row(&optional, "another CA counts for nothing", status().by("admin"), 403, "policy knows no client"),
+        row(&optional, "another CA counts for nothing", status().by("admin"), 403, "no client of the policy matches"),
         row(&optional, "a token", status().without_certificate().bearer(&operates), 200, "nodes"),
         row(&optional, "its CA", status().with_certificate(own_ca("admin")), 200, "nodes"),
     ])

@@ -112,10 +112,13 @@ async fn nobody_locks_itself_out() {
     let node = node().await;
     let with = |top: &str| duties().replacen("roles:\n", &format!("{top}\nroles:\n"), 1);
     for (yaml, why) in [
-        (duties().replace(OPERATOR, ""), "the policy knows no client"),
+        (duties().replace(OPERATOR, ""), "no client of the policy matches"),
         (duties().replace("\"admin.*\"", "admin.policy-read"), "does not grant admin.policy-write to ops"),
-        (duties().replace("common-name: admin", "common-name: admin, dns: ops.example"), "knows no client"),
-        (with("addresses: {admin: [10.0.0.0/8]}"), "127.0.0.1, from where you call"),
+        (
+            duties().replace("common-name: admin", "common-name: admin, dns: ops.example"),
+            "no client of the policy matches",
+        ),
+        (with("addresses: {admin: [10.0.0.0/8]}"), "your address, 127.0.0.1"),
         (with("hosts: [signer.example]"), "hosts"),
     ] {
         for dry_run in [true, false] {
@@ -154,7 +157,7 @@ async fn what_is_probably_not_meant_is_said() {
     for part in [
         "token old has role validator",
         "api.clients does not name \"unnamed\"",
-        "client load may sign through api.listen of this node only with a common name of api.clients",
+        "client load may sign through api.listen of this node only if api.clients lists its common name",
         missing.as_str(),
     ] {
         assert!(warnings.iter().any(|line| line.contains(part)), "{part}: {warnings:?}");
@@ -178,11 +181,11 @@ async fn a_policy_that_would_cost_duties_says_so_with_the_numbers() {
     let with = |line: &str| duties().replacen("roles:\n", &format!("{line}\nroles:\n"), 1);
     assert_eq!(warnings(&with("addresses: {sign: [10.0.0.0/24, 127.0.0.1]}\nfuture-slots: 66")).await, "");
     for (yaml, said) in [
-        (with("addresses: {sign: [10.0.0.5]}"), "shuts out client at 10.0.0.7, from which this node had 3 requests"),
         (
-            with("addresses: {sign: [10.0.0.7]}"),
-            "shuts out health at 10.0.0.5, from which this node had 3 health checks",
+            with("addresses: {sign: [10.0.0.5]}"),
+            "shuts out client at 10.0.0.7, which sent this node 3 validator client requests",
         ),
+        (with("addresses: {sign: [10.0.0.7]}"), "shuts out health at 10.0.0.5, which sent this node 3 health checks"),
         (duties().replace("common-name: client", "common-name: clyent"), "shuts out client at 10.0.0.7"),
         (
             with("future-slots: 64"),
@@ -196,11 +199,14 @@ async fn a_policy_that_would_cost_duties_says_so_with_the_numbers() {
     }
     assert_eq!(get("/ready").by("health").header(HOST, "127.0.0.1").of(&node).await.status, 200);
     let of_hosts = warnings(&with("hosts: [localhost]")).await;
-    assert!(of_hosts.contains("hosts does not hold \"127.0.0.1\""), "{of_hosts}");
+    assert!(of_hosts.contains("hosts does not include \"127.0.0.1\""), "{of_hosts}");
     let many: Vec<String> = (0..200).map(|number| format!("\"{}\"", interop_secret(number).public_key())).collect();
     let slow = duties().replace("keys: all", &format!("keys: [{}]", many.join(", ")));
     let slow = warnings(&slow.replace("[validator]}", "[validator], rate: {per-second: 1, burst: 1}}")).await;
-    assert!(slow.contains("may ask 1 times a second, but the 200 keys that it may attest for need 2"), "{slow}");
+    assert!(
+        slow.contains("is limited to 1 requests a second, but the 200 keys that it may attest for need 2"),
+        "{slow}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -232,9 +238,9 @@ async fn a_decision_is_explained() {
         (vec![token.as_str()], "BLOCK_V2", Some("token:t"), ""),
         (vec!["cn:admin"], "admin.policy-write", Some("ops"), ""),
         (vec!["cn:client"], "VOLUNTARY_EXIT", None, "does not grant VOLUNTARY_EXIT to vc"),
-        (vec!["cn:stranger"], "ATTESTATION", None, "knows no client"),
+        (vec!["cn:stranger"], "ATTESTATION", None, "no client of the policy matches"),
         (vec![], "ATTESTATION", None, "no certificate, token or JWT"),
-        (vec!["jwt:issuer=https://idp", "jwt:groups=ops"], "admin.status", None, "knows no client"),
+        (vec!["jwt:issuer=https://idp", "jwt:groups=ops"], "admin.status", None, "no client of the policy matches"),
         (vec!["fingerprint:0707"], "ATTESTATION", None, "fingerprint"),
     ] {
         let answer = admin(&node, CHECK, &asked(&who, operation)).await;
@@ -288,7 +294,7 @@ async fn tokens_are_shown_once_listed_without_their_secret_and_revoked() {
     for (body, named) in [
         (json!({"name": "a", "roles": ["nobody"]}), "no role \"nobody\""),
         (json!({"name": "a", "roles": []}), "roles"),
-        (json!({"name": "a b", "roles": ["validator"]}), "is no name"),
+        (json!({"name": "a b", "roles": ["validator"]}), "is not a valid name"),
         (json!({"name": "a", "roles": ["validator"], "expires_in_s": 0}), "expires_in_s"),
         (json!({"name": "a", "roles": ["validator"], "expires_in_s": u64::MAX}), "expires_in_s"),
         (json!({"name": "a", "roles": ["validator"], "expires": 1}), "unknown field"),
@@ -333,7 +339,7 @@ async fn who_may_make_tokens_cannot_make_itself_an_operator() {
     for role in ["validator", "operator"] {
         let refused = make(role).of(&node).await;
         assert_eq!(refused.status, 403, "{role}: {}", refused.body);
-        assert!(refused.error().contains("which its maker has not"), "{role}: {}", refused.body);
+        assert!(refused.error().contains("which its creator lacks"), "{role}: {}", refused.body);
     }
     // With some keys of its own it can give those, and not all.
     let own = format!("  own: {{keys: [\"{}\"], operations: [duties]}}\n", interop_secret(0).public_key());
@@ -417,7 +423,7 @@ async fn the_last_way_to_change_the_policy_stays() {
     assert_eq!(revoke(&id).bearer(&token).of(&node).await.status, 200);
     let refused = post(APPLY, without).by("stranger").bearer(&short).of(&node).await;
     assert_eq!(refused.status, 409, "{}", refused.body);
-    assert!(refused.error().contains("a token that expires"), "{}", refused.body);
+    assert!(refused.error().contains("only expiring tokens"), "{}", refused.body);
 }
 
 /// A body whose end is delayed: the caller is checked again once the request is parsed.

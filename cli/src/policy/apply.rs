@@ -38,8 +38,8 @@ const EXAMPLES: &str = "Examples:
   consigner policy apply --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
     --key admin-key.pem policy.yaml --replaces 7
 
-When the command returns, no node acts by the older policy any more. A policy by which you could not apply another one is
-refused. It may be repeated. Exit codes: 0 it holds, 1 refused or not certain, 2 usage or a document that is not one.";
+When the command returns, no node uses the old policy any more. A policy that would lock you out is refused. The command
+is safe to repeat. Exit codes: 0 applied, 1 refused or outcome unknown, 2 usage or an invalid document.";
 
 pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
     let (policy, _) = read(&args.file).map_err(usage)?;

@@ -34,8 +34,8 @@ pub(super) struct CheckArgs {
     json: bool,
     /// The caller's credential: cn:NAME, dns:NAME, uri:URI, fingerprint:SHA-256 of its certificate, token:ID, or
     /// jwt:CLAIM=VALUE (jwt:issuer=.., jwt:subject=..); may be repeated
-    #[arg(long = "as", value_name = "IDENTITY", required = true, value_parser = proof)]
-    proofs: Vec<String>,
+    #[arg(long = "as", value_name = "IDENTITY", required = true, value_parser = credential)]
+    credentials: Vec<String>,
     /// A validator's public key (0x..) or, with --endpoint, the operator's private key (PEM file); both may be given
     #[arg(long, value_name = "PUBKEY|FILE")]
     key: Vec<String>,
@@ -57,17 +57,17 @@ Exit codes: 0 allowed, 1 denied (or not answered: see the message), 2 usage.";
 fn operation(text: &str) -> Result<Operation, String> {
     Operation::parse(text).ok_or_else(|| {
         let names: Vec<&str> = Operation::all().map(Operation::name).collect();
-        format!("none of {}", names.join(", "))
+        format!("expected one of {}", names.join(", "))
     })
 }
 
 /// Checks only the kind of credential; the nodes check its value.
-fn proof(text: &str) -> Result<String, String> {
+fn credential(text: &str) -> Result<String, String> {
     const KINDS: [&str; 6] = ["cn", "dns", "uri", "fingerprint", "token", "jwt"];
     match text.split_once(':') {
         Some((kind, value)) if KINDS.contains(&kind) && !value.is_empty() => Ok(text.to_owned()),
         Some(_) | None => {
-            Err("none of cn:NAME, dns:NAME, uri:URI, fingerprint:SHA-256, token:ID, jwt:CLAIM=VALUE".to_owned())
+            Err("expected one of cn:NAME, dns:NAME, uri:URI, fingerprint:SHA-256, token:ID, jwt:CLAIM=VALUE".to_owned())
         }
     }
 }
@@ -75,7 +75,7 @@ fn proof(text: &str) -> Result<String, String> {
 pub(super) async fn main(args: CheckArgs) -> CommandResult {
     let (access, public_key) = args.keys().map_err(usage)?;
     let key = public_key.map(|key| key.to_string());
-    let request = CheckPolicy { r#as: args.proofs, key, operation: args.operation.name().to_owned() };
+    let request = CheckPolicy { r#as: args.credentials, key, operation: args.operation.name().to_owned() };
     let checked = access.admin()?.post_within(path::POLICY_CHECK, &request, QUICK_TIMEOUT).await?;
     if !access.printed_json(&checked) {
         output::line(&sentence(&checked));
@@ -111,7 +111,7 @@ fn sentence(checked: &PolicyChecked) -> String {
     match checked {
         PolicyChecked { allowed: true, client: Some(client), role: Some(role), reason, .. } => {
             let but = reason.as_deref().map(|but| format!(", {but}")).unwrap_or_default();
-            format!("allowed: client {client} has it by role {role}{but}")
+            format!("allowed: client {client} has it through role {role}{but}")
         }
         PolicyChecked { allowed: true, .. } => "allowed".to_owned(),
         PolicyChecked { reason: Some(reason), .. } => format!("denied: {reason}"),
@@ -155,17 +155,17 @@ mod tests {
             rate: None,
             reason: None,
         };
-        assert_eq!(sentence(&allowed), "allowed: client vc has it by role r");
+        assert_eq!(sentence(&allowed), "allowed: client vc has it through role r");
         assert!(operation("attestation").unwrap_err().contains("ATTESTATION"));
     }
 
     #[test]
-    fn a_proof_of_no_kind_is_a_usage_error() {
+    fn an_unknown_credential_is_a_usage_error() {
         for text in ["cn:vc 1", "uri:spiffe://a/b", "fingerprint:AB:CD", "token:0123", "jwt:issuer=https://a"] {
-            assert_eq!(proof(text).as_deref(), Ok(text));
+            assert_eq!(credential(text).as_deref(), Ok(text));
         }
         for text in ["vc-1", "", "cn:", "CN:vc-1", "ip:127.0.0.1", ":x"] {
-            assert!(proof(text).unwrap_err().contains("none of cn:NAME"), "{text}");
+            assert!(credential(text).unwrap_err().contains("expected one of cn:NAME"), "{text}");
         }
     }
 }

@@ -61,7 +61,7 @@ const CREATE_EXAMPLES: &str = "Examples:
   consigner policy token create --dir ./consigner-dev --name ci --role operator --expires 30d --out token
   consigner policy token create --dir ./consigner-dev --name nimbus --role validator > token
 
-The cluster keeps a hash of it. Exit codes: 0 made, 1 not made or not certain, 2 usage.";
+The cluster keeps a hash of it. Exit codes: 0 created, 1 not created or outcome unknown, 2 usage.";
 
 /// `consigner policy token list`.
 #[derive(Debug, Args)]
@@ -88,8 +88,8 @@ struct RevokeArgs {
 const REVOKE_EXAMPLES: &str = "Example:
   consigner policy token revoke --dir ./consigner-dev 0123456789abcdef
 
-When the command returns, no node takes them any more. It may be repeated. Exit codes: 0 all are revoked, 1 none, 2 usage,
-3 some are not known or failed.";
+When the command returns, no node accepts them any more. It is safe to repeat. Exit codes: 0 all are revoked, 1 none,
+2 usage, 3 some are unknown or failed.";
 
 fn expiry(text: &str) -> Result<Duration, String> {
     let expiry = crate::durations::lifetime(text)?;
@@ -129,7 +129,7 @@ async fn create(args: &CreateArgs) -> CommandResult {
     } else {
         // Only the token goes to stdout, so that it can be piped into a file or a secret store.
         output::line(&token.0);
-        output::complain(&format!("token {id} was made; it is not shown again"));
+        output::complain(&format!("token {id} was created; it is not shown again"));
     }
     Ok(Exit::Done)
 }
@@ -146,7 +146,7 @@ async fn list(args: &ListArgs) -> CommandResult {
 fn row(token: &TokenEntry) -> Vec<String> {
     let ends = match (token.expires_ms, token.expired) {
         (None, _) => "never".to_owned(),
-        (Some(ends), true) => format!("has ended, {}", format_ms(ends)),
+        (Some(ends), true) => format!("expired, {}", format_ms(ends)),
         (Some(ends), false) => format!("in {}, {}", left(ends), format_ms(ends)),
     };
     vec![token.id.clone(), token.name.clone(), token.roles.join(","), ends]

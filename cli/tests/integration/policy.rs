@@ -126,7 +126,7 @@ fn explained(site: &Site, mine: &str, other: &str) {
     let cases = [
         (vec!["cn:dev-client"], Some(other), "ATTESTATION", "does not grant ATTESTATION with key"),
         (vec!["cn:dev-client"], Some(mine), "VOLUNTARY_EXIT", "does not grant VOLUNTARY_EXIT to vc"),
-        (vec!["cn:DEV-CLIENT"], Some(mine), "ATTESTATION", "knows no client"),
+        (vec!["cn:DEV-CLIENT"], Some(mine), "ATTESTATION", "no client of the policy matches"),
         (vec!["cn:dev-client"], None, "admin.policy-write", "does not grant admin.policy-write"),
     ];
     for (proofs, key, operation, words) in cases {
@@ -135,7 +135,7 @@ fn explained(site: &Site, mine: &str, other: &str) {
         assert!(answer["reason"].as_str().unwrap().contains(words), "{answer}");
     }
     let (code, stdout, _) = site.policy(&["check"], &["--as", "cn:dev-admin", "--operation", "admin.tokens"]);
-    assert_eq!((code, stdout.as_str()), (0, "allowed: client ops has it by role operator\n"));
+    assert_eq!((code, stdout.as_str()), (0, "allowed: client ops has it through role operator\n"));
     let (code, _, stderr) = site.policy(&["check"], &["--as", "somebody", "--operation", "admin.tokens"]);
     assert_eq!(code, 2, "{stderr}");
     assert!(stderr.contains("somebody"), "{stderr}");

@@ -422,7 +422,7 @@ fn a_running_node_is_neither_read_nor_overwritten() {
     eventually("the refusal", DEADLINE, || {
         let (code, _, stderr) = output(&["cluster", "resume", "--dir", &dir_text, "--at-epoch", "now"]);
         assert_eq!(code, 1, "{stderr}");
-        stderr.contains("does not wait for a floor").then_some(())
+        stderr.contains("is not waiting for a floor").then_some(())
     });
 }
 

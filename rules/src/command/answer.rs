@@ -104,7 +104,7 @@ pub enum KeyDeletion {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Rejection {
     /// The cluster has an identity already.
-    #[error("the cluster is initialised already, as {0}")]
+    #[error("the cluster is already initialised, as {0}")]
     AlreadyInitialised(ClusterId),
     /// Nothing can happen before `Initialise`.
     #[error("the cluster is not initialised yet")]
@@ -113,7 +113,7 @@ pub enum Rejection {
     #[error("the sealed key names a data key that the cluster does not hold")]
     UnknownDataKey,
     /// A different data key with the same id exists.
-    #[error("another data key of the same id is held already")]
+    #[error("the cluster already has another data key with this id")]
     DataKeyConflict,
     /// The history belongs to another validator than the key.
     #[error("key {key} and history {history} belong to different validators")]
@@ -156,10 +156,10 @@ pub enum Rejection {
     #[error("the policy has no role \"{0}\"")]
     UnknownRole(String),
     /// A different token with the same id exists.
-    #[error("another token of the same id is held already")]
+    #[error("the cluster already has another token with this id")]
     TokenConflict,
     /// The token limit is reached.
-    #[error("the cluster holds {} tokens already; revoke some", crate::policy::TOKENS_MAX)]
+    #[error("the cluster already holds {} tokens; revoke some", crate::policy::TOKENS_MAX)]
     TooManyTokens,
     /// The token record is invalid.
     #[error("{0}")]
@@ -177,22 +177,22 @@ pub enum Rejection {
         node: u64,
     },
     /// The anchor limit is reached.
-    #[error("the cluster holds {} audit anchors already", super::AUDIT_ANCHORS_MAX)]
+    #[error("the cluster already holds {} audit anchors", super::AUDIT_ANCHORS_MAX)]
     TooManyAudits,
     /// The command needs a newer rules version than the cluster's.
-    #[error("the command needs rules version {needed}; the cluster raises its rules once every member knows them")]
+    #[error("the command needs rules version {needed}; the cluster moves to it once every member is upgraded")]
     NeedsRules {
         /// The version that it needs.
         needed: u32,
     },
     /// Rules are never lowered.
-    #[error("the cluster judges by rules version {current} already")]
+    #[error("the cluster already uses rules version {current}")]
     RulesWentBack {
         /// The current version.
         current: u32,
     },
     /// No such join token, or it was used.
-    #[error("the join token is not known: it was used, revoked, or never made here")]
+    #[error("unknown join token: it was used, revoked, or created by another cluster")]
     JoinTokenUnknown,
     /// The join token is for another node.
     #[error("the join token was made for node {node}")]
@@ -201,7 +201,7 @@ pub enum Rejection {
         node: u64,
     },
     /// The join token limit is reached.
-    #[error("the cluster holds {} join tokens already; revoke some", super::JOIN_TOKENS_MAX)]
+    #[error("the cluster already holds {} join tokens; revoke some", super::JOIN_TOKENS_MAX)]
     TooManyJoinTokens,
     /// Node ids are used once.
     #[error("the id {node} was used by a node before; choose an unused id")]
@@ -210,16 +210,16 @@ pub enum Rejection {
         node: u64,
     },
     /// The limit on nodes, present and past, is reached.
-    #[error("the cluster remembers {} nodes already", super::NODES_MAX)]
+    #[error("the cluster has reached its limit of {} node ids", super::NODES_MAX)]
     TooManyNodes,
     /// The cluster was not restored, or was resumed already.
-    #[error("the cluster does not wait for a floor: its keys sign")]
+    #[error("the cluster is not waiting for a floor: it already signs")]
     NotAwaitingFloor,
     /// The floor is below something already signed. Only a leader running an older version returns this.
     #[error("the floor is below the signing history of {0}")]
     FloorBelowHistory(PublicKey),
     /// The archive cursor is not where the proposer expected, or would not advance.
-    #[error("the archive stands at log index {index}, which the new mark does not continue")]
+    #[error("the archive is at log index {index}, and the new cursor does not continue from there")]
     ArchiveMoved {
         /// The cursor's log index; 0 if nothing is archived.
         index: u64,

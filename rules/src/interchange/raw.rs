@@ -99,7 +99,7 @@ trait Accept<'de>: Sized {
     }
 
     fn text(_text: &str) -> Given<Self> {
-        Given::Other("a text")
+        Given::Other("a string")
     }
 
     fn array<A: SeqAccess<'de>>(mut items: A) -> Result<Given<Self>, A::Error> {

@@ -63,12 +63,12 @@ fn every_error_names_its_path() {
         ),
         (
             file(&format!(r#"[{{"pubkey":"{KEY}","lastSignedBlockSlot":7}}]"#)),
-            "data[0].signed_blocks: missing, and the field \"lastSignedBlockSlot\" is not known: rename that if it holds \
+            "data[0].signed_blocks: missing, and the field \"lastSignedBlockSlot\" is unknown: rename it if it holds \
              these records, or else remove it",
         ),
         (
             file(&format!(r#"[{{"pubkey":"{KEY}","signed_blocks":[],"signed_attestation":[]}}]"#)),
-            "data[0].signed_attestations: missing, and the field \"signed_attestation\" is not known: rename that if it \
+            "data[0].signed_attestations: missing, and the field \"signed_attestation\" is unknown: rename it if it \
              holds these records, or else remove it",
         ),
         (one("{}", "[]"), "data[0].signed_blocks: expected an array, got an object"),

@@ -25,7 +25,7 @@ pub struct Permission {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum Denial {
     /// The caller's credentials match no client of the policy.
-    #[error("the policy knows no client with what the server saw: {seen}")]
+    #[error("no client of the policy matches these credentials: {seen}")]
     UnknownCaller {
         /// See [`Caller::describe`].
         seen: String,
@@ -67,7 +67,7 @@ pub enum Denial {
         now: Slot,
     },
     /// The policy has a bound that this node cannot apply.
-    #[error("the policy bounds future slots, but this node does not know the genesis time: set genesis-time")]
+    #[error("the policy limits future slots, but this node does not know the genesis time: set genesis-time")]
     NoClock,
 }
 

@@ -395,7 +395,7 @@ fn what_changes_is_said() {
         ]
     );
     let first = diff(None, &old);
-    assert!(first[0].starts_with("+ a policy: from now on it alone grants"), "{first:?}");
+    assert!(first[0].starts_with("+ a policy: from now on, everything"), "{first:?}");
     assert!(
         first.contains(
             &"+ client vc-1: certificate CN vc-1; roles validator; 5 requests per second, 5 at once".to_owned()

@@ -13,7 +13,7 @@ pub fn diff(old: Option<&Policy>, new: &Policy) -> Vec<String> {
     let nothing = Policy::default();
     let mut lines = Lines(Vec::new());
     if old.is_none() {
-        lines.push("+ a policy: from now on it alone grants, and what it does not grant is denied".to_owned());
+        lines.push("+ a policy: from now on, everything that it does not grant is denied".to_owned());
     }
     let old = old.unwrap_or(&nothing);
     lines.value(
@@ -190,7 +190,7 @@ fn client_changes(old: &PolicyClient, new: &PolicyClient) -> Vec<String> {
     moved(certificate(old), certificate(new), "no certificate");
     let jwt = |client: &PolicyClient| client.jwt.as_ref().map(describe_jwt);
     moved(jwt(old), jwt(new), "no JWT");
-    moved(old.rate.map(describe_rate), new.rate.map(describe_rate), "no rate of its own");
+    moved(old.rate.map(describe_rate), new.rate.map(describe_rate), "no rate limit of its own");
     changes.extend(set_changes("roles", &old.roles, &new.roles));
     changes
 }

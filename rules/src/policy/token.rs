@@ -35,7 +35,7 @@ pub struct TokenRecord {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum BadToken {
     /// The name of the token or of a role is invalid.
-    #[error("\"{0}\" is no name: 1 to 64 of letters, digits and . _ - @ /")]
+    #[error("\"{0}\" is not a valid name: use 1 to 64 letters, digits and . _ - @ /")]
     Name(String),
     /// It has no role, or too many.
     #[error("a token has 1 to {ROLES_PER_CALLER_MAX} roles, not {0}")]

@@ -19,7 +19,7 @@ impl Policy {
         }
         let named: BTreeSet<&String> = self.roles.values().filter_map(tags).flatten().collect();
         let unused = self.tags.keys().filter(|tag| !named.contains(tag));
-        warnings.extend(unused.map(|tag| format!("tag {tag} is named by no role")));
+        warnings.extend(unused.map(|tag| format!("tag {tag} is not used by any role")));
         if !self.can_be_changed() {
             warnings.push(format!(
                 "no client has {}: only a token can change this policy again",
@@ -39,10 +39,10 @@ impl Policy {
         let names_one =
             SigningType::ALL.iter().any(|kind| kind.names_fee_recipient() && grants(Operation::Sign(*kind)));
         if role.fee_recipients.is_some() && !names_one {
-            warnings.push(format!("role {name} has fee-recipients, but none of its operations names one"));
+            warnings.push(format!("role {name} has fee-recipients, but none of its operations has a fee recipient"));
         }
         if grants(Operation::Sign(SigningType::VoluntaryExit)) && role.keys == Some(KeyScope::All) {
-            warnings.push(format!("role {name} may exit every validator, which cannot be taken back"));
+            warnings.push(format!("role {name} may exit every validator, which cannot be undone"));
         }
         let empty = tags(role).into_iter().flatten().filter(|tag| self.tags.get(*tag).is_none_or(BTreeSet::is_empty));
         warnings.extend(empty.map(|tag| format!("role {name} names tag {tag}, which has no keys")));

@@ -18,7 +18,7 @@ const FILES: [(&str, Expect); 14] = [
         "conflictingBlocks",
         Taken { validators: 1, warnings: 1, because: "the maximum covers both; a proven double is still history" },
     ),
-    ("dataFieldNotArray", Refused("data: expected an array, got a text")),
+    ("dataFieldNotArray", Refused("data: expected an array, got a string")),
     (
         "duplicateAttestation",
         Taken { validators: 1, warnings: 2, because: "one maximum; the short roots count as unknown" },

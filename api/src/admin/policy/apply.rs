@@ -67,14 +67,14 @@ fn plan(admin: &Admin, parts: &Parts, policy: &Policy, replaces: Option<u64>) ->
         let version = state.cluster().policy_version;
         if let Some(replaces) = replaces.filter(|replaces| *replaces != version) {
             return Err(ApiError::Conflict(format!(
-                "the policy is at version {version}, not {replaces}: it changed meanwhile; look at it and decide anew"
+                "the policy is at version {version}, not {replaces}: it changed meanwhile; review it and try again"
             )));
         }
-        lets_in_again(admin, state, parts, policy)
+        check_not_locked_out(admin, state, parts, policy)
             .map_err(|why| ApiError::Conflict(format!("this policy would lock you out: {why}")))?;
         if write_access(policy, state.tokens().map(AsRef::as_ref), now_ms()) < WriteAccess::Lasting {
             return Err(ApiError::Conflict(
-                "this policy would lock everybody out: nobody but a token that expires could change it again; give \
+                "this policy would lock everybody out: only expiring tokens could change it again; give \
                  admin.policy-write to a client"
                     .to_owned(),
             ));
@@ -85,13 +85,13 @@ fn plan(admin: &Admin, parts: &Parts, policy: &Policy, replaces: Option<u64>) ->
 }
 
 /// Checks that the caller, with the same credentials, address and host, could replace this policy.
-fn lets_in_again(admin: &Admin, state: &Agreed, parts: &Parts, policy: &Policy) -> Result<(), String> {
+fn check_not_locked_out(admin: &Admin, state: &Agreed, parts: &Parts, policy: &Policy) -> Result<(), String> {
     let operation = Operation::Admin(AdminVerb::PolicyWrite);
     admin.authorizer().may_under(policy, state, operation, None)?;
     let bounds = SourceRules::of(policy)?;
     let address = admin.caller.peer.addr.ip();
     if !bounds.addresses(operation).allows(address) {
-        return Err(format!("addresses.admin does not hold {address}, from where you call"));
+        return Err(format!("addresses.admin does not include your address, {address}"));
     }
     bounds.hosts().map_or(Ok(()), |hosts| host::check(parts, hosts).map_err(|why| format!("hosts: {why}")))
 }
@@ -106,7 +106,7 @@ async fn commit(app: &App, policy: Policy, plan: &PolicyApplied) -> Result<(u64,
     }
     let committed = app.cluster.commit(proposal::set_policy(Box::new(policy), plan.version), COMMIT_DEADLINE).await;
     let logged =
-        committed.map_err(|why| commit_failed("whether the policy is applied is not known, repeat the call", why))?;
+        committed.map_err(|why| commit_failed("the policy may or may not have been applied; repeat the call", why))?;
     Ok((logged.answer, Some(logged.index)))
 }
 

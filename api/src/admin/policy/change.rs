@@ -42,8 +42,8 @@ pub(super) fn record_refusal(admin: &Admin, operation: audit::Operation, error: 
 pub(super) async fn enforce(admin: &Admin, what: &str) -> Result<(), ApiError> {
     wait_until_enforced(&admin.app.cluster, what).await.map_err(|why| {
         ApiError::Unavailable(format!(
-            "it holds in the cluster, but not every node has confirmed that it acts by it; repeat the call to be \
-             certain: {why}"
+            "the change is committed, but not every node has confirmed that it enforces it; repeat the call to be \
+             sure: {why}"
         ))
     })
 }

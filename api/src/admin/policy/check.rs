@@ -13,7 +13,6 @@ use crate::wire::{CheckPolicy, ClientRate, PolicyChecked};
 use axum::extract::Request;
 use consigner_rules::policy::{AdminVerb, Caller, CertificateNames, Claims, Operation, Permission, TokenRecord};
 use consigner_rules::{PublicKey, State as Agreed};
-use std::collections::BTreeMap;
 
 const SHAPE: &str = "{\"as\": [\"cn:..\", ..], \"key\": \"0x..\" or absent, \"operation\": \"..\"}";
 
@@ -21,8 +20,8 @@ const SHAPE: &str = "{\"as\": [\"cn:..\", ..], \"key\": \"0x..\" or absent, \"op
 const KINDS: &str = "cn:, dns:, uri:, fingerprint:, token: and jwt:";
 
 /// A parsed request.
-pub(crate) struct Question {
-    shown: Credentials,
+pub(crate) struct Query {
+    credentials: Credentials,
     key: Option<PublicKey>,
     operation: Operation,
 }
@@ -40,8 +39,8 @@ struct Credentials {
 
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyChecked>, ApiError> {
     let body = read_body(request, BODY, None).await?;
-    let question = read(&body)?;
-    let answer = admin.app.cluster.read(|state| answer(&admin.app, state, &question));
+    let query = read(&body)?;
+    let answer = admin.app.cluster.read(|state| answer(&admin.app, state, &query));
     Ok(Json(match answer? {
         Ok((Permission { client, role, rate }, but)) => {
             let rate = rate.map(|rate| ClientRate { per_second: rate.per_second, burst: rate.burst });
@@ -60,9 +59,9 @@ pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<PolicyCh
 /// The permission with its caveat, if any; or the reason for the denial.
 type Decision = Result<(Permission, Option<&'static str>), String>;
 
-fn answer(app: &App, state: &Agreed, question: &Question) -> Result<Decision, ApiError> {
-    let Question { shown, key, operation } = question;
-    let token = match shown.token {
+fn answer(app: &App, state: &Agreed, query: &Query) -> Result<Decision, ApiError> {
+    let Query { credentials, key, operation } = query;
+    let token = match credentials.token {
         None => None,
         Some(id) => Some(
             state
@@ -70,9 +69,11 @@ fn answer(app: &App, state: &Agreed, question: &Question) -> Result<Decision, Ap
                 .ok_or_else(|| ApiError::BadRequest(format!("as: the cluster has no token {}", hex::encode(id))))?,
         ),
     };
-    let caller = shown.caller(token.map(AsRef::as_ref));
+    let caller = credentials.caller(token.map(AsRef::as_ref));
     let Some(policy) = state.policy() else {
-        return Ok(Err("there is no policy: api.admins of each node may do everything, api.clients sign".to_owned()));
+        return Ok(Err(
+            "there is no policy: each node's api.admins may do everything, and its api.clients may sign".to_owned()
+        ));
     };
     let decision = policy.decide(&caller, *operation, key.as_ref()).map_err(|denial| denial.to_string());
     let is_for_all = key.is_some()
@@ -80,36 +81,37 @@ fn answer(app: &App, state: &Agreed, question: &Question) -> Result<Decision, Ap
             .rights(&caller)
             .is_ok_and(|rights| state.validators().all(|(key, _)| rights.reaches(*operation, key)));
     if *operation == Operation::Admin(AdminVerb::KeysRewrap) && !is_for_all && decision.is_ok() {
-        return Ok(Err("the policy grants it for some keys only, and a rewrap is about every one".to_owned()));
+        return Ok(Err("the policy grants it for some keys only, but a rewrap affects all keys".to_owned()));
     }
     Ok(decision.and_then(|permission| match (&app.clients, operation) {
         (ClientPolicy::Named(names), Operation::Sign(_) | Operation::ListKeys)
-            if caller.certificate.is_some() && !names.iter().any(|name| shown.common_name.as_ref() == Some(name)) =>
+            if caller.certificate.is_some()
+                && !names.iter().any(|name| credentials.common_name.as_ref() == Some(name)) =>
         {
             let Permission { client, role, .. } = permission;
             Err(format!("the policy grants it to {client} as {role}, but api.clients of this node does not name it"))
         }
-        _ => Ok((permission, (!is_for_all).then_some("for some keys only: a call about every one is refused"))),
+        _ => Ok((permission, (!is_for_all).then_some("for some keys only: a call that affects all keys is refused"))),
     }))
 }
 
 /// Parses the request body.
-pub(crate) fn read(body: &[u8]) -> Result<Question, ApiError> {
+pub(crate) fn read(body: &[u8]) -> Result<Query, ApiError> {
     let asked: CheckPolicy = parse(body, SHAPE)?;
     let bad = |why: String| ApiError::BadRequest(why);
     let operation = Operation::parse(&asked.operation)
-        .ok_or_else(|| bad(format!("operation: {:?} is none; see docs: Policy", asked.operation)))?;
+        .ok_or_else(|| bad(format!("operation: {:?} is unknown; see docs/ACCESS.md", asked.operation)))?;
     let key = asked.key.as_deref().map(str::parse).transpose().map_err(|why| bad(format!("key: {why}")))?;
-    let mut shown = Credentials::default();
-    for proof in &asked.r#as {
-        shown.add(proof).map_err(|why| bad(format!("as: {proof:?}: {why}")))?;
+    let mut credentials = Credentials::default();
+    for identity in &asked.r#as {
+        credentials.add(identity).map_err(|why| bad(format!("as: {identity:?}: {why}")))?;
     }
-    Ok(Question { shown, key, operation })
+    Ok(Query { credentials, key, operation })
 }
 
 impl Credentials {
-    fn add(&mut self, proof: &str) -> Result<(), String> {
-        let (kind, value) = proof.split_once(':').ok_or_else(|| format!("none of {KINDS}"))?;
+    fn add(&mut self, identity: &str) -> Result<(), String> {
+        let (kind, value) = identity.split_once(':').ok_or_else(|| format!("expected one of {KINDS}"))?;
         match kind {
             "cn" => once(&mut self.common_name, value.to_owned()),
             "dns" => {
@@ -123,20 +125,16 @@ impl Credentials {
             "fingerprint" => once(&mut self.fingerprint, hexadecimal(&value.replace(':', ""))?),
             "token" => once(&mut self.token, hexadecimal(value.strip_prefix("cst_").unwrap_or(value))?),
             "jwt" => {
-                let (name, value) = value.split_once('=').ok_or("jwt: must be jwt:CLAIM=VALUE")?;
+                let (name, value) = value.split_once('=').ok_or("expected jwt:CLAIM=VALUE")?;
                 self.add_claim(name, value);
                 Ok(())
             }
-            _ => Err(format!("none of {KINDS}")),
+            _ => Err(format!("expected one of {KINDS}")),
         }
     }
 
     fn add_claim(&mut self, name: &str, value: &str) {
-        let claims = self.claims.get_or_insert_with(|| Claims {
-            issuer: String::new(),
-            subject: String::new(),
-            values: BTreeMap::new(),
-        });
+        let claims = self.claims.get_or_insert_with(Claims::default);
         match name {
             "issuer" | "iss" => value.clone_into(&mut claims.issuer),
             "subject" | "sub" => value.clone_into(&mut claims.subject),

@@ -55,7 +55,7 @@ pub(crate) async fn create(admin: Admin, request: Request) -> Result<Response, A
     let intent = format!("token {} ({id}) with roles {}", record.name, roles.join(", "));
     let added = admin.audited(audit::Operation::TokenCreate, intent, move |admin| async move {
         let committed = admin.app.cluster.commit(proposal::add_token(record, version), COMMIT_DEADLINE).await;
-        let advice = "whether the token was made is not known; look at the list, revoke it, make another";
+        let advice = "the token may or may not have been created; if it is listed, revoke it, then create another";
         let logged = committed.map_err(|why| commit_failed(advice, why))?;
         // The token exists, so a late node is no reason to lose its text.
         if let Err(why) = wait_until_applied(&admin.app.cluster, "token").await {
@@ -73,7 +73,7 @@ pub(crate) fn read_create(body: &[u8]) -> Result<CreateToken, ApiError> {
         parse(body, "{\"name\": \"..\", \"roles\": [\"..\"], \"expires_in_s\": number or absent}")?;
     let longest = TOKEN_LIFE_MAX.as_secs();
     if asked.expires_in_s.is_some_and(|seconds| seconds == 0 || seconds > longest) {
-        return Err(ApiError::BadRequest(format!("expires_in_s: must lie between 1 and {longest}, ten years")));
+        return Err(ApiError::BadRequest(format!("expires_in_s: must be between 1 and {longest} (ten years)")));
     }
     Ok(asked)
 }
@@ -85,7 +85,7 @@ fn may_give(authorizer: &Authorizer<'_>, state: &Agreed, roles: &BTreeSet<String
     authorizer.may(state, Operation::Admin(AdminVerb::Tokens), None).map_err(ApiError::Forbidden)?;
     let Some(policy) = state.policy() else {
         return Err(ApiError::Conflict(
-            "tokens have roles of the policy, and there is none: consigner policy apply".to_owned(),
+            "tokens get their roles from the policy, and there is none; run `consigner policy apply` first".to_owned(),
         ));
     };
     if authorizer.may(state, Operation::Admin(AdminVerb::PolicyWrite), None).is_err() {
@@ -107,7 +107,7 @@ fn has_all_of(authorizer: &Authorizer<'_>, state: &Agreed, policy: &Policy, role
         let without = authorizer.may(state, operation, None);
         let each = with.iter().map(|key| authorizer.may(state, operation, Some(key)));
         std::iter::once(without).chain(each).try_for_each(|decision| decision.map(drop)).map_err(|why| {
-            ApiError::Forbidden(format!("a token cannot have {operation}, which its maker has not: {why}"))
+            ApiError::Forbidden(format!("a token cannot have {operation}, which its creator lacks: {why}"))
         })?;
     }
     Ok(())
@@ -151,7 +151,7 @@ pub(crate) async fn revoke(admin: Admin, request: Request) -> Result<Json<TokenR
     let revoked = admin.audited(audit::Operation::TokenRevoke, intent, move |admin| async move {
         let committed = admin.app.cluster.commit(proposal::revoke_token(id), COMMIT_DEADLINE).await;
         let logged = committed
-            .map_err(|why| commit_failed("whether the token is revoked is not known, repeat the call", why))?;
+            .map_err(|why| commit_failed("the token may or may not have been revoked; repeat the call", why))?;
         let (was_held, version) = logged.answer;
         // A proposal is repeated if its answer is lost, and then finds nothing to revoke. A second call waits, too.
         let enforced = enforce(&admin, "token").await.map(|()| (was_held || held.is_some(), version));

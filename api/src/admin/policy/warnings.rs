@@ -29,8 +29,10 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
             policy.roles.contains_key(*role) && held.is_some_and(|held| !held.roles.contains_key(*role))
         };
         for role in token.roles.iter().filter(is_added) {
-            warnings
-                .push(format!("token {} has role {role} already, and gets what this policy adds as it", token.name));
+            warnings.push(format!(
+                "token {} has role {role} already, so it gains the rights that this policy gives that role",
+                token.name
+            ));
         }
     }
     if let ClientPolicy::Named(names) = &app.clients {
@@ -46,7 +48,7 @@ pub(super) fn warnings(app: &App, state: &Agreed, policy: &Policy) -> Vec<String
             certificate.is_some_and(|named| named.common_name.is_none()) && signs(policy, &client.roles)
         });
         warnings.extend(nameless.map(|PolicyClient { name, .. }| {
-            format!("client {name} may sign through api.listen of this node only with a common name of api.clients")
+            format!("client {name} may sign through api.listen of this node only if api.clients lists its common name")
         }));
     }
     warnings.extend(unheld_keys(state, policy));
@@ -60,11 +62,11 @@ fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
         let why = why_turned_away(app, policy, &bounds, &recent)?;
         let RecentCaller { purpose, caller, requests } = recent;
         let what = match purpose {
-            Purpose::Duties => "requests of a validator client",
+            Purpose::Duties => "validator client requests",
             Purpose::Health => "health checks",
         };
         Some(format!(
-            "this policy shuts out {} at {}, from which this node had {requests} {what}, the last within {} minutes: {why}",
+            "this policy shuts out {} at {}, which sent this node {requests} {what}, the last within {} minutes: {why}",
             caller.name(),
             caller.peer.addr.ip(),
             WINDOW.as_secs() / 60
@@ -81,7 +83,7 @@ fn shut_out(app: &App, policy: &Policy) -> Vec<String> {
 fn why_turned_away(app: &App, policy: &Policy, bounds: &SourceRules, recent: &RecentCaller) -> Option<String> {
     let RecentCaller { purpose, caller, .. } = recent;
     if let Some(host) = caller.hosts.iter().find(|host| bounds.hosts().is_some_and(|hosts| !hosts.allows(host))) {
-        return Some(format!("hosts does not hold {host:?}, by which it calls; add that name"));
+        return Some(format!("hosts does not include {host:?}, the name that it calls; add it"));
     }
     let address = caller.peer.addr.ip();
     let is_balancer = app.balancers.as_ref().is_some_and(|balancers| balancers.contains(address));
@@ -89,10 +91,10 @@ fn why_turned_away(app: &App, policy: &Policy, bounds: &SourceRules, recent: &Re
     match purpose {
         Purpose::Health if is_balancer || may_sign_from => None,
         Purpose::Health => Some(format!(
-            "addresses.sign does not hold {address}; if that is a balancer, add it there, or name it in api.balancers \
+            "addresses.sign does not include {address}; if that is a balancer, add it there, or name it in api.balancers \
              and let it send PROXY headers"
         )),
-        Purpose::Duties if !may_sign_from => Some(format!("addresses.sign does not hold {address}; add it")),
+        Purpose::Duties if !may_sign_from => Some(format!("addresses.sign does not include {address}; add it")),
         Purpose::Duties => {
             policy.decide(&caller.credentials(), Operation::ListKeys, None).err().map(|denial| denial.to_string())
         }
@@ -109,7 +111,7 @@ fn future_slots(network: &Network, policy: &Policy) -> Option<String> {
     let bound = policy.future_slots?;
     if network.genesis_time().is_none() {
         return Some(
-            "future-slots: this node does not know when the chain began and will sign nothing that has a slot or an \
+            "future-slots: this node does not know the genesis time and will sign nothing that has a slot or an \
              epoch: set genesis-time"
                 .to_owned(),
         );
@@ -119,7 +121,7 @@ fn future_slots(network: &Network, policy: &Policy) -> Option<String> {
     (bound < least).then(|| {
         format!(
             "future-slots: {bound} may refuse duties: validator clients ask for selection proofs up to {ahead} slots \
-             ahead (Lighthouse at the start of every slot), and clocks differ; set at least {least}, better {}",
+             ahead (Lighthouse at the start of every slot), and clocks differ; set at least {least}, preferably {}",
             2 * ahead
         )
     })
@@ -152,7 +154,7 @@ fn low_rates(network: &Network, state: &Agreed, policy: &Policy) -> Vec<String> 
         let needed = (2 * keys).div_ceil(epoch_seconds);
         (per_second < needed).then(|| {
             format!(
-                "client {name} may ask {per_second} times a second, but the {keys} keys that it may attest for need \
+                "client {name} is limited to {per_second} requests a second, but the {keys} keys that it may attest for need \
                  {needed}: raise its rate, unless it runs only some of them"
             )
         })

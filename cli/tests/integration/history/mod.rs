@@ -128,7 +128,7 @@ fn one_file_per_key(dir: &Path, metadata: &Value) {
     write(&keys[0], "signed_blocks");
     write(&keys[1], "signedBlocks");
     let (exit, _, why) = history(dir, &import);
-    assert!(exit == 1 && why.contains(&keys[1]) && why.contains("\"signedBlocks\" is not known"), "{exit} {why}");
+    assert!(exit == 1 && why.contains(&keys[1]) && why.contains("\"signedBlocks\" is unknown"), "{exit} {why}");
     write(&keys[1], "signed_blocks");
     let lines = json_of(dir, &import, 0);
     for line in [&lines["data"][0], &lines["data"][1]] {

@@ -28,12 +28,12 @@ pub(super) fn clients(node: &Node, roles: &Roles) -> Result<Vec<PolicyClient>, Y
         let client = client(item, roles)?;
         let line = item.at.line();
         if let Some(first) = names.insert(client.name.clone(), line) {
-            return Err(item.at.error(format!("client {} stands already in line {first}", client.name)));
+            return Err(item.at.error(format!("client {} is already defined in line {first}", client.name)));
         }
         // The `Debug` text covers every compared field, so it works as a key.
         if let Some(first) = credentials.insert(format!("{:?}{:?}", client.certificate, client.jwt), line) {
             return Err(item.at.error(format!(
-                "client {} proves the same as the client in line {first}; give one entry all the roles",
+                "client {} has the same credentials as the client in line {first}; give one entry all the roles",
                 client.name
             )));
         }
@@ -47,7 +47,7 @@ fn client(node: &Node, known: &Roles) -> Result<PolicyClient, YamlError> {
     let certificate = fields.optional("certificate", certificate)?;
     let jwt = fields.optional("jwt", jwt)?;
     if certificate.is_none() && jwt.is_none() {
-        return Err(fields.at().error("a client must be proved by a \"certificate\", a \"jwt\", or both"));
+        return Err(fields.at().error("a client must be identified by a \"certificate\", a \"jwt\", or both"));
     }
     let roles = fields.require("roles")?.distinct("roles", ROLES_PER_CALLER_MAX, |item| item.one_of("role", known))?;
     Ok(PolicyClient {
@@ -134,7 +134,7 @@ fn jwt(node: &Node) -> Result<JwtMatch, YamlError> {
 fn claims(node: &Node) -> Result<BTreeMap<String, BTreeSet<String>>, YamlError> {
     let entries = node.map("claims")?;
     if let Some(extra) = entries.get(CLAIMS_MAX) {
-        return Err(extra.at.error(format!("claims has {} entries, at most {CLAIMS_MAX}", entries.len())));
+        return Err(extra.at.error(format!("claims has {} entries; the limit is {CLAIMS_MAX}", entries.len())));
     }
     let mut claims = BTreeMap::new();
     for entry in entries {

@@ -64,7 +64,7 @@ impl Node {
     pub(super) fn named(&self, what: &str, max: usize) -> Result<&[Entry], YamlError> {
         let entries = self.map(what)?;
         if let Some(extra) = entries.get(max) {
-            return Err(extra.at.error(format!("{what} has {} entries, at most {max}", entries.len())));
+            return Err(extra.at.error(format!("{what} has {} entries; the limit is {max}", entries.len())));
         }
         match entries.iter().find(|entry| !check_name(&entry.name)) {
             Some(entry) => Err(entry.at.error(no_name(&entry.name))),
@@ -75,11 +75,11 @@ impl Node {
     /// A list with at least one item.
     pub(super) fn list(&self, what: &str, max: usize) -> Result<&[Node], YamlError> {
         match &self.value {
-            Value::List(items) if items.is_empty() => Err(self.at.error(format!(
-                "{what} is an empty list, which would allow nothing; leave it out if that is not meant"
-            ))),
+            Value::List(items) if items.is_empty() => Err(self
+                .at
+                .error(format!("{what} is an empty list, which would allow nothing; add an item or leave it out"))),
             Value::List(items) => match items.get(max) {
-                Some(extra) => Err(extra.at.error(format!("{what} has {} items, at most {max}", items.len()))),
+                Some(extra) => Err(extra.at.error(format!("{what} has {} items; the limit is {max}", items.len()))),
                 None => Ok(items),
             },
             Value::Null | Value::Text(_) | Value::Map(_) => Err(self.not(what, "a list")),
@@ -98,7 +98,7 @@ impl Node {
         for node in self.list(what, max)? {
             let item = read(node)?;
             if let Some(first) = lines.insert(item.clone(), node.at.line()) {
-                return Err(node.at.error(format!("{what} names this already in line {first}")));
+                return Err(node.at.error(format!("{what} already lists this in line {first}")));
             }
             items.push(item);
         }
@@ -108,7 +108,7 @@ impl Node {
     pub(super) fn scalar(&self, what: &str) -> Result<&str, YamlError> {
         match &self.value {
             Value::Text(text) => Ok(text),
-            Value::Null | Value::List(_) | Value::Map(_) => Err(self.not(what, "a text")),
+            Value::Null | Value::List(_) | Value::Map(_) => Err(self.not(what, "a string")),
         }
     }
 
@@ -137,11 +137,11 @@ impl Node {
         let problem = if text.is_empty() {
             "is empty".to_owned()
         } else if text.len() > TEXT_BYTES_MAX {
-            format!("has {} bytes, at most {TEXT_BYTES_MAX}", text.len())
+            format!("has {} bytes; the limit is {TEXT_BYTES_MAX}", text.len())
         } else if text.trim() != text {
             "begins or ends with a space".to_owned()
         } else if text.chars().any(is_invisible) {
-            "holds a character that cannot be seen".to_owned()
+            "contains an invisible character".to_owned()
         } else {
             return Ok(text.to_owned());
         };
@@ -152,7 +152,7 @@ impl Node {
     pub(super) fn exact(&self, what: &str) -> Result<String, YamlError> {
         let text = self.text(what)?;
         if text.contains('*') {
-            return Err(self.at.error(format!("{what} is compared whole; there are no patterns")));
+            return Err(self.at.error(format!("{what} is matched exactly; wildcards are not supported")));
         }
         Ok(text)
     }
@@ -170,8 +170,8 @@ impl Node {
         let digits = text.bytes().all(|byte| byte.is_ascii_digit());
         match text.parse() {
             Ok(number) if digits && number <= max => Ok(number),
-            Ok(number) if digits => Err(self.at.error(format!("{what} is {number}, at most {max}"))),
-            Ok(_) | Err(_) => Err(self.at.error(format!("{what}: {} is no number", quoted(text)))),
+            Ok(number) if digits => Err(self.at.error(format!("{what} is {number}; the limit is {max}"))),
+            Ok(_) | Err(_) => Err(self.at.error(format!("{what}: {} is not a number", quoted(text)))),
         }
     }
 
@@ -179,7 +179,7 @@ impl Node {
     pub(super) fn not(&self, what: &str, expected: &str) -> YamlError {
         let found = match &self.value {
             Value::Null => "nothing",
-            Value::Text(_) => "a text",
+            Value::Text(_) => "a string",
             Value::List(_) => "a list",
             Value::Map(_) => "a mapping",
         };
@@ -203,5 +203,5 @@ pub(super) fn unknown<'a>(kind: &str, word: &str, known: impl Iterator<Item = &'
 }
 
 fn no_name(text: &str) -> String {
-    format!("{} is no name: 1 to 64 of letters, digits and . _ - @ /", quoted(text))
+    format!("{} is not a valid name: use 1 to 64 letters, digits and . _ - @ /", quoted(text))
 }

@@ -71,7 +71,7 @@ fn read(root: &Node) -> Result<Policy, YamlError> {
     let version = fields.require("version")?;
     let found = version.number("version", u64::MAX)?;
     if found != VERSION {
-        return Err(version.at.error(format!("version {found} is not known; this binary reads version {VERSION}")));
+        return Err(version.at.error(format!("version {found} is not supported; this binary reads version {VERSION}")));
     }
     let tags = fields.optional("tags", sections::tags)?.unwrap_or_default();
     let roles = fields.optional("roles", |node| sections::roles(node, &tags))?.unwrap_or_default();

@@ -6,20 +6,20 @@ use std::net::{IpAddr, Ipv6Addr};
 pub(super) fn host(text: &str) -> Result<String, &'static str> {
     let inner = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
     if let Some(inner) = inner {
-        return inner.parse::<Ipv6Addr>().map(|address| address.to_string()).map_err(|_| "is no IPv6 address");
+        return inner.parse::<Ipv6Addr>().map(|address| address.to_string()).map_err(|_| "is not an IPv6 address");
     }
     if let Ok(address) = text.parse::<IpAddr>() {
         return Ok(address.to_string());
     }
     let lower = text.to_ascii_lowercase();
     if matches!(lower.as_str(), "*" | "all" | "none") {
-        return Err("stands for no host here; leave the list out to narrow nothing");
+        return Err("is not a host; leave the list out to allow every host");
     }
     let plausible = |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'.' | b'_');
     if (1..=253).contains(&lower.len()) && lower.bytes().all(plausible) {
         Ok(lower)
     } else {
-        Err("is no host name or address (no port, no scheme)")
+        Err("is not a host name or address (no port, no scheme)")
     }
 }
 
@@ -40,7 +40,7 @@ pub(super) fn network(text: &str) -> Result<String, String> {
     if network == address {
         Ok(format!("{network}/{bits}"))
     } else {
-        Err(format!("is an address inside of a network; write {network}/{bits} or the address alone"))
+        Err(format!("is not the first address of its network; write {network}/{bits} or the address alone"))
     }
 }
 

@@ -115,10 +115,10 @@ fn what_is_no_policy_is_refused_with_its_place() {
         ("null", 1, 1, "empty"),
         ("- version", 1, 1, "a policy must be a mapping, not a list"),
         ("hosts: [a]", 1, 1, "needs the field \"version\""),
-        ("version: 2", 1, 10, "version 2 is not known"),
-        ("version: 1.0", 1, 10, "\"1.0\" is no number"),
-        ("version: -1", 1, 10, "is no number"),
-        ("version: [1]", 1, 10, "must be a text, not a list"),
+        ("version: 2", 1, 10, "version 2 is not supported"),
+        ("version: 1.0", 1, 10, "\"1.0\" is not a number"),
+        ("version: -1", 1, 10, "is not a number"),
+        ("version: [1]", 1, 10, "must be a string, not a list"),
         ("version: 1\nversion: 1", 2, 1, "\"version\" is already set in line 1"),
         (
             "version: 1\nhsots: [a]",
@@ -127,19 +127,19 @@ fn what_is_no_policy_is_refused_with_its_place() {
             "unknown field of a policy \"hsots\"; did you mean \"hosts\"? known: version, hosts",
         ),
         ("version: 1\nhosts: []", 2, 8, "empty list"),
-        ("version: 1\nhosts: a", 2, 8, "hosts must be a list, not a text"),
+        ("version: 1\nhosts: a", 2, 8, "hosts must be a list, not a string"),
         ("version: 1\nhosts:", 2, 6, "hosts must be a list, not nothing"),
-        ("version: 1\nhosts: [a, b, A]", 2, 15, "already in line 2"),
-        ("version: 1\nhosts: ['*']", 2, 9, "stands for no host"),
+        ("version: 1\nhosts: [a, b, A]", 2, 15, "already lists this in line 2"),
+        ("version: 1\nhosts: ['*']", 2, 9, "is not a host"),
         ("version: 1\nhosts: ['a:9000']", 2, 9, "no port"),
         ("version: 1\naddresses: {sgin: [::1]}", 2, 13, "did you mean \"sign\"?"),
         ("version: 1\naddresses: {sign: [10.0.0.1/8]}", 2, 20, "write 10.0.0.0/8"),
         ("version: 1\naddresses: {sign: []}", 2, 19, "empty list"),
-        ("version: 1\nfuture-slots: many", 2, 15, "is no number"),
-        ("version: 1\nfuture-slots: 10000001", 2, 15, "at most 10000000"),
-        ("version: 1\nfuture-slots: 99999999999999999999", 2, 15, "is no number"),
+        ("version: 1\nfuture-slots: many", 2, 15, "is not a number"),
+        ("version: 1\nfuture-slots: 10000001", 2, 15, "the limit is 10000000"),
+        ("version: 1\nfuture-slots: 99999999999999999999", 2, 15, "is not a number"),
         ("version: 1\ntags: {a: ['0x00']}", 2, 12, "is not a public key: expected 48 bytes"),
-        ("version: 1\ntags: {a b: []}", 2, 8, "\"a b\" is no name"),
+        ("version: 1\ntags: {a b: []}", 2, 8, "\"a b\" is not a valid name"),
         ("version: 1\ntags: [a]", 2, 7, "tags must be a mapping"),
         ("version: 1\n--- \nversion: 1", 3, 1, "second document"),
         ("version: &x 1\nfuture-slots: *x", 1, 13, "anchors"),
@@ -159,13 +159,13 @@ fn roles_name_what_there_is() {
     let cases: &[(&str, usize, &str)] = &[
         ("{keys: all}", 6, "a role needs the field \"operations\""),
         ("{operations: []}", 19, "empty list"),
-        ("{operations: [ATTESTATION]}", 6, "must say with which keys"),
-        ("{operations: [list-keys]}", 6, "must say with which keys"),
+        ("{operations: [ATTESTATION]}", 6, "must name them"),
+        ("{operations: [list-keys]}", 6, "must name them"),
         ("{operations: [attestation], keys: all}", 20, "did you mean \"ATTESTATION\"?"),
         ("{operations: [\"admin*\"]}", 20, "did you mean \"admin.*\"?"),
         ("{operations: [BLS_TO_EXECUTION_CHANGE], keys: all}", 20, "unknown operation"),
         ("{operations: [duties, duties], keys: all}", 28, "already"),
-        ("{operations: duties, keys: all}", 19, "must be a list, not a text"),
+        ("{operations: duties, keys: all}", 19, "must be a list, not a string"),
         ("{operations: [duties], keys: everything}", 35, "\"all\", a list of keys"),
         ("{operations: [duties], keys: ALL}", 35, "\"all\", a list of keys"),
         ("{operations: [duties], keys: []}", 35, "empty list"),
@@ -191,19 +191,19 @@ fn clients_are_proved_and_named_once() {
         |clients: &str| format!("version: 1\nroles: {{r: {{operations: [\"admin.*\"]}}}}\nclients:\n{clients}");
     let one: &[(&str, usize, &str)] = &[
         ("{roles: [r], certificate: {common-name: a}}", 5, "a client needs the field \"name\""),
-        ("{name: a, roles: [r]}", 5, "must be proved by"),
+        ("{name: a, roles: [r]}", 5, "must be identified by"),
         ("{name: a, certificate: {common-name: a}}", 5, "needs the field \"roles\""),
         ("{name: a, certificate: {common-name: a}, roles: []}", 53, "empty list"),
         ("{name: a, certificate: {common-name: a}, roles: [R]}", 54, "unknown role \"R\"; did you mean \"r\"?"),
         ("{name: a, certificate: {}, roles: [r]}", 28, "needs one of common-name"),
         ("{name: a, certificate: {common-name: ''}, roles: [r]}", 42, "common-name is empty"),
         ("{name: a, certificate: {common-name: ' a'}, roles: [r]}", 42, "begins or ends with a space"),
-        ("{name: a, certificate: {common-name: '*'}, roles: [r]}", 42, "no patterns"),
-        ("{name: a, certificate: {common-name: \"a\\u202Eb\"}, roles: [r]}", 42, "cannot be seen"),
-        ("{name: a, certificate: {common-name: \"a\\nb\"}, roles: [r]}", 42, "cannot be seen"),
+        ("{name: a, certificate: {common-name: '*'}, roles: [r]}", 42, "wildcards are not supported"),
+        ("{name: a, certificate: {common-name: \"a\\u202Eb\"}, roles: [r]}", 42, "invisible character"),
+        ("{name: a, certificate: {common-name: \"a\\nb\"}, roles: [r]}", 42, "invisible character"),
         ("{name: a, certificate: {cn: a}, roles: [r]}", 29, "unknown field of a certificate \"cn\""),
-        ("{name: a, certificate: {dns: '*.example'}, roles: [r]}", 34, "no patterns"),
-        ("{name: a, certificate: {dns: 'a b'}, roles: [r]}", 34, "is no host name"),
+        ("{name: a, certificate: {dns: '*.example'}, roles: [r]}", 34, "wildcards are not supported"),
+        ("{name: a, certificate: {dns: 'a b'}, roles: [r]}", 34, "is not a host name"),
         ("{name: a, certificate: {uri: vc}, roles: [r]}", 34, "has no scheme"),
         ("{name: a, certificate: {uri: 'spiffe://Trust/vc'}, roles: [r]}", 34, "is not a SPIFFE id"),
         ("{name: a, certificate: {uri: 'SPIFFE://trust/vc'}, roles: [r]}", 34, "is not a SPIFFE id"),
@@ -214,12 +214,12 @@ fn clients_are_proved_and_named_once() {
         ("{name: a, jwt: {subject: s}, roles: [r]}", 20, "needs the field \"issuer\""),
         ("{name: a, jwt: {issuer: i, claims: {g: []}}, roles: [r]}", 44, "empty list"),
         ("{name: a, jwt: {issuer: i, claims: {g: [b, b]}}, roles: [r]}", 48, "already"),
-        ("{name: a, jwt: {issuer: i, claims: {g: {x: y}}}, roles: [r]}", 44, "must be a text, not a mapping"),
+        ("{name: a, jwt: {issuer: i, claims: {g: {x: y}}}, roles: [r]}", 44, "must be a string, not a mapping"),
         ("{name: a, jwt: {issuer: i, claim: {g: b}}, roles: [r]}", 32, "did you mean \"claims\"?"),
-        ("{name: 'token:a', jwt: {issuer: i, subject: s}, roles: [r]}", 12, "is no name"),
+        ("{name: 'token:a', jwt: {issuer: i, subject: s}, roles: [r]}", 12, "is not a valid name"),
         ("{name: a, jwt: {issuer: i, subject: s}, roles: [r], rate: {burst: 1}}", 63, "needs the field \"per-second\""),
         ("{name: a, jwt: {issuer: i, subject: s}, roles: [r], rate: {per-second: 0}}", 76, "at least 1"),
-        ("{name: a, jwt: {issuer: i, subject: s}, roles: [r], rate: {per-second: 1000001}}", 76, "at most"),
+        ("{name: a, jwt: {issuer: i, subject: s}, roles: [r], rate: {per-second: 1000001}}", 76, "the limit is"),
         ("{name: a, token: t, roles: [r]}", 15, "unknown field of a client"),
     ];
     for (client, column, words) in one {
@@ -227,9 +227,9 @@ fn clients_are_proved_and_named_once() {
     }
     let same_name = "  - {name: a, certificate: {common-name: a}, roles: [r]}
   - {name: a, certificate: {common-name: b}, roles: [r]}\n";
-    refused(&document(same_name), 5, 5, "client a stands already in line 4");
+    refused(&document(same_name), 5, 5, "client a is already defined in line 4");
     let same_proof = same_name.replace("name: b", "name: a").replacen("name: a, c", "name: b, c", 1);
-    refused(&document(&same_proof), 5, 5, "proves the same as the client in line 4");
+    refused(&document(&same_proof), 5, 5, "has the same credentials as the client in line 4");
 }
 
 #[test]
@@ -241,7 +241,10 @@ fn sizes_and_counts_are_bounded() {
     };
     assert!(Policy::parse(&many("hosts", 256, |number| format!("h{number}"))).is_ok());
     assert!(
-        Policy::parse(&many("hosts", 257, |number| format!("h{number}"))).unwrap_err().what.contains("at most 256")
+        Policy::parse(&many("hosts", 257, |number| format!("h{number}")))
+            .unwrap_err()
+            .what
+            .contains("the limit is 256")
     );
     let nested = |depth: usize| format!("version: 1\nhosts: {}{}", "[".repeat(depth), "]".repeat(depth));
     refused(&nested(9), 2, 16, "nested too deeply");
