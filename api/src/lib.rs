@@ -20,7 +20,7 @@ mod endpoints;
 mod error;
 mod eth2;
 mod follow;
-#[cfg(feature = "fuzzing")]
+#[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
 mod health;

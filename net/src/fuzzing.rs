@@ -21,7 +21,8 @@ const NOW: u64 = 1_893_456_000;
 
 /// Certificates, a CA bundle and revocation lists, all in one PEM text; the lists are checked against the bundle.
 pub fn pem_and_crl(text: &[u8]) {
-    let (path, provider) = (Path::new("fuzz.pem"), Arc::new(aws_lc_rs::default_provider()));
+    let path = Path::new("fuzz.pem");
+    let provider = Arc::new(aws_lc_rs::default_provider());
     let _key = pem::private_key_in(path, text);
     let chain = pem::certificates_in(path, text).unwrap_or_default();
     for certificate in &chain {

@@ -19,7 +19,7 @@ pub mod client;
 mod dial;
 mod error;
 mod file_watch;
-#[cfg(feature = "fuzzing")]
+#[cfg(any(test, feature = "fuzzing"))]
 #[doc(hidden)]
 pub mod fuzzing;
 pub mod host;

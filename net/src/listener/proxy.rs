@@ -151,7 +151,7 @@ fn broken(error: io::Error) -> Refused {
 }
 
 /// Whether a header with these bytes would be accepted.
-#[cfg(feature = "fuzzing")]
+#[cfg(any(test, feature = "fuzzing"))]
 pub(crate) fn is_valid(bytes: &[u8]) -> bool {
     let Some((head, body)) = bytes.split_first_chunk::<HEAD_BYTES>() else { return false };
     body_length(head).is_ok_and(|length| body.get(..length).is_some_and(|body| origin(head, body).is_ok()))

@@ -24,7 +24,7 @@ pub use settings::{KeySet, LEEWAY_MAX, OAuth, REFRESH_MAX, REFRESH_MIN};
 pub use token::Claims;
 pub use verifier::{KEYS_AGE_MAX, OAuthStatus, TokenVerifier};
 
-#[cfg(feature = "fuzzing")]
+#[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use jwk::Keys;
-#[cfg(feature = "fuzzing")]
+#[cfg(any(test, feature = "fuzzing"))]
 pub(crate) use token::{claims, verify};
