@@ -8,8 +8,8 @@ use crate::audit::{Event, Operation, Outcome};
 use crate::cluster::wait_until_applied;
 use crate::error::ApiError;
 use crate::history::{check_future, merge, rises};
-use crate::key_floor::{Candidate, KeyFloor};
-use crate::key_import::{self, Deletions, ImportOrigin, ImportPolicy, ImportResult, ImportStatus};
+use crate::key_floor::{ImportCandidate, KeyFloor};
+use crate::key_import::{Deletions, ImportOrigin, ImportResult, ImportStatus, import_keys};
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_keys::SecretKey;
@@ -141,7 +141,7 @@ impl Protection {
 pub(crate) struct ImportRequest {
     pub(crate) admin: Admin,
     protection: Protection,
-    import_policy: ImportPolicy,
+    deletions: Deletions,
     /// Where the keys come from, for the audit.
     source: &'static str,
 }
@@ -150,8 +150,8 @@ impl ImportRequest {
     /// A key that is deleted after this call stays deleted, however long the import takes.
     pub(crate) async fn begin(admin: Admin, protection: Protection, source: &'static str) -> Result<Self, ApiError> {
         admin.recheck_authorization().await?;
-        let import_policy = ImportPolicy::Asked(Deletions::seen(&admin.app.cluster));
-        Ok(Self { admin, protection, import_policy, source })
+        let deletions = Deletions::seen(&admin.app.cluster);
+        Ok(Self { admin, protection, deletions, source })
     }
 
     /// Imports the keys without an objection; one result per item, in order. The caller has just rechecked the
@@ -183,13 +183,13 @@ impl ImportRequest {
                 }
                 (Item::Secret(public_key, secret), None) => {
                     let history = self.protection.histories.get(&public_key).cloned();
-                    candidates.push(Candidate { public_key, secret, history });
+                    candidates.push(ImportCandidate { public_key, secret, history });
                     None
                 }
             });
         }
         let imported =
-            key_import::import(&app.cluster, &app.key_loader, &app.key_floor, &self.import_policy, &origin, candidates);
+            import_keys(&app.cluster, &app.key_loader, &app.key_floor, &self.deletions, Some(&origin), candidates);
         let mut imported = imported.await?.into_iter().map(|result| self.result(result));
         let missing = || KeyResult::error(None, "no outcome".to_owned());
         let results = decided.into_iter().map(|result| result.or_else(|| imported.next()).unwrap_or_else(missing));

@@ -35,19 +35,22 @@ pub struct KeyFloor {
 }
 
 /// A secret on its way into the cluster.
-pub(crate) struct Candidate {
-    pub(crate) public_key: PublicKey,
-    pub(crate) secret: SecretKey,
-    pub(crate) history: Option<HistoryImport>,
+pub struct ImportCandidate {
+    /// The public key of `secret`.
+    pub public_key: PublicKey,
+    /// The validator's key.
+    pub secret: SecretKey,
+    /// What it has signed elsewhere.
+    pub history: Option<HistoryImport>,
 }
 
 /// The history that a key starts with when it arrives without one.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct InitialHistory {
+struct InitialHistory {
     /// The history that is assumed, if any.
-    pub history: Option<HistoryImport>,
+    history: Option<HistoryImport>,
     /// A note for people on when the key starts signing.
-    pub note: String,
+    note: String,
 }
 
 impl KeyFloor {
@@ -59,7 +62,7 @@ impl KeyFloor {
         &self,
         cluster: &Cluster,
         held: &BTreeSet<PublicKey>,
-        batch: &mut [Candidate],
+        batch: &mut [ImportCandidate],
     ) -> BTreeMap<PublicKey, String> {
         let names: Vec<PublicKey> = batch.iter().map(|candidate| candidate.public_key).collect();
         // Another node may have imported it since the call began.
@@ -67,7 +70,7 @@ impl KeyFloor {
         let now_ms = now_ms().max(agreed_ms(cluster).await);
         // Why each key's history may be incomplete.
         let mut doubts = BTreeMap::new();
-        for Candidate { public_key, history, .. } in batch.iter() {
+        for ImportCandidate { public_key, history, .. } in batch.iter() {
             let doubt = match history {
                 _ if held.contains(public_key) || held_now.contains(public_key) => continue,
                 // It may have signed since that was merged.
@@ -92,11 +95,6 @@ impl KeyFloor {
         }
         let said = |(name, doubt)| Some((name, format!("{doubt}: {}", beginnings.get(&name)?.note)));
         doubts.into_iter().filter_map(said).collect()
-    }
-
-    /// The initial history of each of these keys, except those that may sign at once.
-    pub async fn of(&self, cluster: &Cluster, keys: &[PublicKey]) -> BTreeMap<PublicKey, InitialHistory> {
-        self.beginnings(keys, Vec::new(), now_ms().max(agreed_ms(cluster).await)).await
     }
 
     /// How many epochs ago a history ended, if that is long enough for it to be incomplete.

@@ -3,12 +3,12 @@
 use crate::audit::{self, Actor, AuditError, Auditor, DurableWrite};
 use crate::cluster::{BARRIER_DEADLINE, COMMIT_DEADLINE, held_keys};
 use crate::data_key::{current_data_key, renewed_data_key};
-use crate::key_floor::{Candidate, KeyFloor};
+use crate::key_floor::{ImportCandidate, KeyFloor};
 use consigner_base::error::one_line;
-use consigner_keys::{KeyLoader, KeyLoaderError, SecretKey};
+use consigner_keys::{KeyLoader, KeyLoaderError};
 use consigner_raft::{Cluster, Logged};
+use consigner_rules::PublicKey;
 use consigner_rules::command::{Rejection, SealedKey, proposal};
-use consigner_rules::{HistoryImport, PublicKey};
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -40,15 +40,6 @@ pub enum ImportStatus {
     Failed(String),
 }
 
-/// What happens to a key that was deleted before.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ImportPolicy {
-    /// A caller asked for it, having seen these deletions: a key that was deleted since stays deleted.
-    Asked(Deletions),
-    /// A source that is read repeatedly offers it: a key that was ever deleted stays deleted.
-    Offered,
-}
-
 /// The origin of an import, for the audit.
 #[derive(Clone, Copy)]
 pub struct ImportOrigin<'a> {
@@ -69,7 +60,7 @@ impl ImportOrigin<'_> {
     }
 }
 
-/// A snapshot of how often each key has been deleted.
+/// A snapshot of how often each key has been deleted. The default knows of no deletion, so it brings no key back.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Deletions(BTreeMap<PublicKey, u64>);
 
@@ -88,45 +79,23 @@ impl Deletions {
     }
 }
 
-/// Imports secrets, each with the history that belongs to it; one result per secret, in order.
+/// Imports keys, each with the history that belongs to it; one result per key, in order. A key that was deleted more
+/// often than `deletions` says stays deleted.
 ///
 /// Keys are sealed under a data key that every member can open; if need be, one is made. The results speak of
 /// the replicated state: nodes may still be opening the keys.
 ///
-/// Each key is recorded durably in the audit before it is proposed. The caller records the outcomes
-/// ([`Auditor::record_outcomes`]).
+/// Each key is recorded durably in the audit before it is proposed; only development keys have no `origin`. The caller
+/// records the outcomes ([`Auditor::record_outcomes`]).
 ///
 /// Fails if the audit cannot be written; keys of earlier batches may be imported by then.
-pub async fn import_secrets(
+pub async fn import_keys(
     cluster: &Cluster,
     key_loader: &Arc<KeyLoader>,
     floor: &KeyFloor,
-    (import_policy, origin): (&ImportPolicy, &ImportOrigin<'_>),
-    secrets: Vec<(SecretKey, Option<HistoryImport>)>,
-) -> Result<Vec<ImportResult>, AuditError> {
-    // Deriving a public key takes 100 us.
-    let candidates = tokio::task::spawn_blocking(move || {
-        let candidate =
-            |(secret, history): (SecretKey, _)| Candidate { public_key: secret.public_key(), secret, history };
-        secrets.into_iter().map(candidate).collect::<Vec<_>>()
-    });
-    match candidates.await {
-        Ok(candidates) => import(cluster, key_loader, floor, import_policy, origin, candidates).await,
-        Err(panic) => {
-            tracing::error!(error = %panic, "deriving public keys panicked");
-            Ok(Vec::new())
-        }
-    }
-}
-
-/// As [`import_secrets`], with the public keys at hand.
-pub(crate) async fn import(
-    cluster: &Cluster,
-    key_loader: &Arc<KeyLoader>,
-    floor: &KeyFloor,
-    import_policy: &ImportPolicy,
-    origin: &ImportOrigin<'_>,
-    candidates: Vec<Candidate>,
+    deletions: &Deletions,
+    origin: Option<&ImportOrigin<'_>>,
+    candidates: Vec<ImportCandidate>,
 ) -> Result<Vec<ImportResult>, AuditError> {
     let names: Vec<PublicKey> = candidates.iter().map(|candidate| candidate.public_key).collect();
     let all_failed = |why: String| Ok(names.iter().map(|name| failed(*name, why.clone())).collect());
@@ -146,21 +115,23 @@ pub(crate) async fn import(
     let mut stopped: Option<String> = None;
     let mut candidates = candidates.into_iter().peekable();
     while candidates.peek().is_some() {
-        let mut batch: Vec<Candidate> = candidates.by_ref().take(BATCH).collect();
+        let mut batch: Vec<ImportCandidate> = candidates.by_ref().take(BATCH).collect();
         if let Some(why) = &stopped {
             results.extend(batch.iter().map(|candidate| failed(candidate.public_key, why.clone())));
             continue;
         }
-        origin.record_intents(batch.iter().map(|candidate| &candidate.public_key)).await?;
+        if let Some(origin) = origin {
+            origin.record_intents(batch.iter().map(|candidate| &candidate.public_key)).await?;
+        }
         let notes = floor.begin(cluster, &held, &mut batch).await;
         let batch = Arc::new(batch);
-        let mut answers = attempt(cluster, key_loader, data_key, import_policy, &batch).await;
+        let mut answers = attempt(cluster, key_loader, data_key, deletions, &batch).await;
         if is_removed(&answers) {
             // A rewrap has removed the data key meanwhile. That is rare, so one retry will do.
             match renewed_data_key(cluster, key_loader).await {
                 Ok(current) => {
                     data_key = current;
-                    answers = attempt(cluster, key_loader, data_key, import_policy, &batch).await;
+                    answers = attempt(cluster, key_loader, data_key, deletions, &batch).await;
                 }
                 Err(why) => tracing::warn!(error = why, "no other data key for an import"),
             }
@@ -223,16 +194,12 @@ async fn attempt(
     cluster: &Cluster,
     key_loader: &Arc<KeyLoader>,
     data_key: [u8; 16],
-    import_policy: &ImportPolicy,
-    batch: &Arc<Vec<Candidate>>,
+    deletions: &Deletions,
+    batch: &Arc<Vec<ImportCandidate>>,
 ) -> Vec<KeyAttempt> {
     let sealed = seal_all(key_loader, data_key, batch).await;
-    let import = |(candidate, sealed): (&Candidate, &SealedKey)| {
-        let deletions_seen = match import_policy {
-            ImportPolicy::Asked(deletions) => deletions.of(&sealed.public_key),
-            ImportPolicy::Offered => 0,
-        };
-        proposal::import_key(sealed.clone(), candidate.history.clone(), deletions_seen)
+    let import = |(candidate, sealed): (&ImportCandidate, &SealedKey)| {
+        proposal::import_key(sealed.clone(), candidate.history.clone(), deletions.of(&sealed.public_key))
     };
     let sound = batch.iter().zip(&sealed).filter_map(|(candidate, sealed)| Some((candidate, sealed.as_ref().ok()?)));
     let committed = cluster.commit_all(sound.map(import).collect(), COMMIT_DEADLINE).await;
@@ -245,7 +212,7 @@ async fn attempt(
 async fn seal_all(
     key_loader: &Arc<KeyLoader>,
     data_key: [u8; 16],
-    batch: &Arc<Vec<Candidate>>,
+    batch: &Arc<Vec<ImportCandidate>>,
 ) -> Vec<Result<SealedKey, KeyAttempt>> {
     let key_loader = Arc::clone(key_loader);
     let secrets = Arc::clone(batch);

@@ -61,7 +61,7 @@ pub(crate) async fn renewed_data_key(cluster: &Cluster, key_loader: &Arc<KeyLoad
 
 /// The data key to seal new keys under: the old one while members are moving to another master key. The error says
 /// which members cannot open what, and what to do.
-pub async fn current_data_key(cluster: &Cluster, key_loader: &Arc<KeyLoader>) -> Result<[u8; 16], String> {
+pub(crate) async fn current_data_key(cluster: &Cluster, key_loader: &Arc<KeyLoader>) -> Result<[u8; 16], String> {
     let mut seen = survey(cluster, key_loader).await;
     let mut failure = None;
     if seen.wants_new() {

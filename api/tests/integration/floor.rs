@@ -8,8 +8,8 @@ use crate::support::{Node, post, sign_path};
 use consigner_api::audit::Actor;
 use consigner_api::wire::{BackfillReport, ExporterStatus};
 use consigner_api::{
-    App, ArchiveAccess, ArchiveAccessError, ArchiveCall, ImportOrigin, ImportPolicy, ImportStatus, KeyFloor,
-    import_secrets,
+    App, ArchiveAccess, ArchiveAccessError, ArchiveCall, Deletions, ImportCandidate, ImportOrigin, ImportStatus,
+    KeyFloor, import_keys,
 };
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
@@ -95,9 +95,11 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
 
     // As the watched sources of a node do.
     let origin = ImportOrigin { audit: &node.app.audit, actor: &Actor::node(), reason: "from a source" };
-    let (cluster, key_loader, secrets) = (&node.app.cluster, &node.app.key_loader, vec![(interop_secret(2), None)]);
+    let cluster = &node.app.cluster;
+    let offered = vec![ImportCandidate { public_key: keys[2].public_key(), secret: interop_secret(2), history: None }];
+    let never_deleted = Deletions::default();
     let results =
-        import_secrets(cluster, key_loader, &floor, (&ImportPolicy::Offered, &origin), secrets).await.unwrap();
+        import_keys(cluster, &node.app.key_loader, &floor, &never_deleted, Some(&origin), offered).await.unwrap();
     assert_eq!(results[0].status, ImportStatus::Imported);
     cluster.settle(support::LONG).await.unwrap();
     signs_from_the_next_epoch_on(&node, &keys[2]).await;

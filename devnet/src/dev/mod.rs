@@ -22,7 +22,7 @@ use consigner_keys::LocalSealer;
 use consigner_keys::source::LoosePermissions;
 use consigner_node::config;
 use consigner_node::config::tree::Tree;
-use consigner_node::serve::import::raw_secrets;
+use consigner_node::serve::development_keys::raw_secrets;
 use consigner_node::serve::preflight;
 use consigner_node::user::User;
 use consigner_rules::primitives::Root;

@@ -12,9 +12,9 @@ mod archive;
 mod assembly;
 pub mod audit;
 mod describe;
+pub mod development_keys;
 mod error;
 mod graceful_close;
-pub mod import;
 mod join_token;
 pub mod key_feed;
 mod listeners;
@@ -39,7 +39,6 @@ use consigner_api::App;
 use consigner_keys::Keyring;
 use consigner_raft::Cluster;
 use consigner_rules::command::ClusterIdentity;
-use import::Importer;
 use listeners::{Listeners, RunningListener, open_listeners};
 use parts::Parts;
 use pid_file::PidFile;
@@ -117,7 +116,7 @@ impl Node {
         };
         spawn_essential("opens keys", parts.key_loader.clone().run(), &background, &on_fatal);
         spawn_essential("tries the sealers", parts.key_loader.clone().watch(), &background, &on_fatal);
-        start_import(&config, &parts, &app, &readiness, &background);
+        start_import(&config, app.clone(), &readiness, &background);
         spawn_essential("reads key sources", sources.run(), &background, &on_fatal);
         let Listeners { clients, peer, metrics } = listeners;
         let mut tls: Vec<_> =
@@ -222,20 +221,16 @@ fn spawn_essential(
     });
 }
 
-fn start_import(config: &Config, parts: &Parts, app: &App, readiness: &Readiness, background: &CancellationToken) {
-    let cluster = app.cluster.clone();
-    let key_loader = parts.key_loader.clone();
-    let floor = app.key_floor.clone();
-    let importer = Importer::new(config.keys.import.clone(), cluster, key_loader, floor, &config.node.data_dir);
+fn start_import(config: &Config, app: Arc<App>, readiness: &Readiness, background: &CancellationToken) {
+    let keys = config.keys.import.clone();
+    let data_dir = config.node.data_dir.clone();
     readiness.set_importing(true);
     let readiness = readiness.clone();
     let import = async move {
-        match importer.run().await {
+        match development_keys::import(&keys, &app, &data_dir).await {
             Ok(()) => readiness.set_importing(false),
-            Err(error) => {
-                // The node still signs with the keys that the cluster holds, but says that it is not complete.
-                tracing::error!(error = %consigner_base::error::one_line(&error), "keys.import cannot be done");
-            }
+            // The node still signs with the keys that the cluster holds, but says that it is not complete.
+            Err(error) => tracing::error!(%error, "keys.import cannot be done"),
         }
     };
     tokio::spawn(background.clone().run_until_cancelled_owned(import));

@@ -13,13 +13,14 @@ pub use places::is_in_memory;
 
 use super::sealers::{self, SealersError};
 use super::token::TokenFile;
-use super::{import, join_token, network, sources};
+use super::{development_keys, join_token, network, sources};
 use crate::config::{self, Config, ConfigError, Diagnostics, Settings};
 use crate::user::{self, User};
 use certificates::Certificates;
 use consigner_base::error::one_line;
 use consigner_keys::Sealers;
 use consigner_keys::sealing::KeyFileError;
+use consigner_keys::source::LoosePermissions;
 use consigner_net::oauth::{KeySet, OAuthError, TokenVerifier};
 use consigner_rules::Network;
 use consigner_rules::primitives::Root;
@@ -102,12 +103,12 @@ fn warn(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
     for (key, what) in crate::source::unusable_logins(&config.keys.source) {
         diagnostics.warn(key, what);
     }
-    let keys = &config.keys.import;
-    let Some(file) = &keys.raw_keys_file else { return };
-    let flaw = match import::raw_secrets(file, keys.loose) {
+    let Some(file) = &config.keys.import.raw_keys_file else { return };
+    // Its permissions were judged already, for the node's user.
+    let flaw = match development_keys::raw_secrets(file, LoosePermissions::Warn) {
         Ok(secrets) if secrets.is_empty() => format!("{} holds no key", file.display()),
-        Err(error @ import::ImportError::Secret { .. }) => format!("{}; no key of it is imported", one_line(&error)),
-        Ok(_) | Err(_) => return,
+        Ok(_) => return,
+        Err(error) => format!("{error}; no key of it is imported"),
     };
     diagnostics.warn("keys.import.raw-keys-file", flaw);
 }

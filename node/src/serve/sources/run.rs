@@ -5,10 +5,12 @@
 use super::{Sources, access};
 use crate::source::{self, Gathered, SourceRead};
 use consigner_api::audit::{self, AuditError};
-use consigner_api::{BulkLoad, ImportOrigin, ImportPolicy, ImportResult, ImportStatus, ReloadState, import_secrets};
+use consigner_api::{
+    BulkLoad, Deletions, ImportCandidate, ImportOrigin, ImportResult, ImportStatus, ReloadState, import_keys,
+};
 use consigner_base::error::one_line;
+use consigner_keys::KeystoreError;
 use consigner_keys::source::{Candidate, Loaded, Loading, Outcome, Progress, SourceError, fetcher};
-use consigner_keys::{KeystoreError, SecretKey};
 use consigner_rules::PublicKey;
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -37,7 +39,7 @@ pub(super) struct Summary {
 }
 
 /// A secret to import, with its origin.
-type Ready = (String, SecretKey);
+type Ready = (String, ImportCandidate);
 
 impl Sources {
     pub(super) async fn import_new(self: &Arc<Self>) -> Summary {
@@ -88,7 +90,10 @@ impl Sources {
                     tracing::info!(validator = %known, origin, why, "a key of a source is left alone");
                 }
             }
-            (Outcome::Secret(secret), _) => return Some((origin, secret)),
+            (Outcome::Secret(secret), _) => {
+                let public_key = public_key.unwrap_or_else(|| secret.public_key());
+                return Some((origin, ImportCandidate { public_key, secret, history: None }));
+            }
             (Outcome::Duplicate { .. } | Outcome::Known, _) => summary.held += 1,
             (Outcome::Failed(error), _) => {
                 let is_transient = matches!(
@@ -107,19 +112,13 @@ impl Sources {
         if batch.is_empty() {
             return;
         }
-        let (origins, secrets): (Vec<_>, Vec<_>) =
-            batch.into_iter().map(|(origin, secret)| (origin, (secret, None))).unzip();
+        let (origins, keys): (Vec<_>, Vec<_>) = batch.into_iter().unzip();
         let actor = audit::Actor::node();
         let origin = ImportOrigin { audit: &self.audit, actor: &actor, reason: "from a source of this node" };
-        let imported = import_secrets(
-            &self.cluster,
-            &self.key_loader,
-            &self.key_floor,
-            (&ImportPolicy::Offered, &origin),
-            secrets,
-        );
-        let imported = imported.await;
-        let results = match imported {
+        let never_deleted = Deletions::default();
+        let imported =
+            import_keys(&self.cluster, &self.key_loader, &self.key_floor, &never_deleted, Some(&origin), keys);
+        let results = match imported.await {
             Ok(results) => results,
             Err(why) => return origins.iter().for_each(|origin| summary.key_failed(origin, &one_line(&why), true)),
         };

@@ -1,0 +1,121 @@
+//! `keys.import`: development keys, which the leader imports while the other nodes wait for them.
+//!
+//! A marker in the data directory saves later starts from deriving the keys again.
+
+use crate::config::ImportConfig;
+use crate::files::{self, open_secret};
+use consigner_api::{App, Deletions, ImportCandidate, ImportStatus, import_keys};
+use consigner_base::backoff::Backoff;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
+use consigner_base::text::{self, Text};
+use consigner_keys::SecretKey;
+use consigner_keys::development::interop_secret;
+use consigner_keys::source::LoosePermissions;
+use consigner_raft::Leadership;
+use consigner_rules::state::Validator;
+use sha2::{Digest as _, Sha256};
+use std::path::Path;
+use std::time::Duration;
+
+/// Room for a million keys.
+const RAW_KEYS_BYTES_MAX: u64 = 256 << 20;
+
+/// Longer than an election.
+const BARRIER_DEADLINE: Duration = Duration::from_secs(10);
+
+/// How often followers check for the keys.
+const POLL: Duration = Duration::from_millis(100);
+
+/// Between attempts: an election is over soon, but a sealer may stay down.
+const BACKOFF: Backoff = Backoff::new(POLL, Duration::from_secs(2));
+
+/// Name of the marker in the data directory.
+const MARKER: &str = "import.done";
+
+/// Returns once every configured key is in this node's state. It waits for a cluster that is unavailable.
+pub(super) async fn import(config: &ImportConfig, app: &App, data_dir: &Path) -> Result<()> {
+    if config.interop_count == 0 && config.raw_keys_file.is_none() {
+        return Ok(());
+    }
+    let marker = data_dir.join(MARKER);
+    let fingerprint = fingerprint(config)?;
+    if std::fs::read_to_string(&marker).is_ok_and(|done| done == fingerprint) {
+        return Ok(());
+    }
+    let mut backoff = BACKOFF;
+    while let Err(error) = import_missing(app, derive(config.clone()).await?).await {
+        tracing::warn!(%error, "key import goes on later");
+        tokio::time::sleep(backoff.next_pause()).await;
+    }
+    let written = files::replace(&marker, fingerprint.as_bytes(), files::PUBLIC);
+    written.with_context(|| format!("{} cannot be used", marker.display()))
+}
+
+/// Waits until the cluster has the keys, or imports them if this node leads before then.
+async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()> {
+    let cluster = &app.cluster;
+    // A deleted key was imported before, and does not come back.
+    let is_done = |validator: &Validator| validator.key.is_some() || validator.deletions > 0;
+    loop {
+        cluster.read(|state| keys.retain(|key| !state.validator(&key.public_key).is_some_and(is_done)));
+        if keys.is_empty() {
+            return Ok(());
+        }
+        // A leader is elected just before the cluster has its identity, and accepts no keys until then.
+        if cluster.read(|state| state.identity().is_some()) && cluster.leadership() == Leadership::This {
+            break;
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    let results = import_keys(cluster, &app.key_loader, &app.key_floor, &Deletions::default(), None, keys).await?;
+    for result in &results {
+        if let ImportStatus::Failed(why) = &result.status {
+            bail!("{why}");
+        }
+    }
+    tracing::info!(count = results.len(), "development keys imported");
+    // Another node may have become the leader, and answered before this one applied the keys.
+    Ok(cluster.barrier(BARRIER_DEADLINE).await?)
+}
+
+/// Deriving a public key takes 100 us.
+async fn derive(config: ImportConfig) -> Result<Vec<ImportCandidate>> {
+    let candidates = tokio::task::spawn_blocking(move || {
+        let mut secrets: Vec<SecretKey> = (0..config.interop_count).map(interop_secret).collect();
+        if let Some(path) = &config.raw_keys_file {
+            secrets.extend(raw_secrets(path, config.loose)?);
+        }
+        let candidate = |secret: SecretKey| ImportCandidate { public_key: secret.public_key(), secret, history: None };
+        Ok(secrets.into_iter().map(candidate).collect())
+    });
+    candidates.await.context("the computation of public keys was interrupted")?
+}
+
+/// The secrets of a file: hexadecimal, one per line. Empty lines and lines that begin with `#` are skipped. An error
+/// never quotes a line.
+pub fn raw_secrets(path: &Path, loose: LoosePermissions) -> Result<Vec<SecretKey>> {
+    let text = read(path, loose)?;
+    let lines = (1..).zip(text.lines().map(str::trim)).filter(|(_, line)| !line.is_empty() && !line.starts_with('#'));
+    let parse = |(number, line): (usize, &str)| {
+        line.parse::<SecretKey>().with_context(|| format!("{}:{number}", path.display()))
+    };
+    lines.map(parse).collect()
+}
+
+/// The configuration check has already warned of loose permissions.
+fn read(path: &Path, loose: LoosePermissions) -> Result<Text> {
+    let (file, _warning) = open_secret(path, loose)?;
+    text::read_open(&file, RAW_KEYS_BYTES_MAX).with_context(|| format!("{} cannot be used", path.display()))
+}
+
+/// Identifies the configured keys without revealing them.
+fn fingerprint(config: &ImportConfig) -> Result<String> {
+    let mut hash = Sha256::new();
+    hash.update(b"consigner import 1");
+    hash.update(config.interop_count.to_le_bytes());
+    if let Some(path) = &config.raw_keys_file {
+        hash.update(read(path, config.loose)?.as_bytes());
+    }
+    Ok(hex::encode(hash.finalize()))
+}
