@@ -56,9 +56,10 @@ pub use keyring::{Keyring, KeyringOptions, SignError, SignPriority};
 pub use keystore::{DecryptPool, Keystore, KeystoreError, Password};
 pub use loader::{DataKeyStatus, KeyLoader, KeyLoaderError, KeyLoaderStatus};
 pub use memory::harden_process;
+pub use remote::{AwsKmsConfig, VaultTransitConfig};
 #[cfg(feature = "aws")]
-pub use sealing::{AwsKmsConfig, AwsKmsSealer};
-pub use sealing::{LocalSealer, PlainDataKey, Sealer, SealerError, Sealers, seal, unseal};
+pub use sealing::AwsKmsSealer;
 #[cfg(feature = "vault")]
-pub use sealing::{VaultTransitConfig, VaultTransitSealer};
+pub use sealing::VaultTransitSealer;
+pub use sealing::{LocalSealer, PlainDataKey, Sealer, SealerError, Sealers, seal, unseal};
 pub use source::{Candidate, Material, SourceError};

@@ -53,6 +53,7 @@ impl Moto {
 fn source(address: &str, prefixes: &[&str], tags: &[(&str, &str)]) -> AwsSecretsSource {
     AwsSecretsSource {
         aws: AwsConfig { region: Some(REGION.into()), endpoint: Some(address.into()), profile: None },
+        access_key: None,
         prefixes: prefixes.iter().map(ToString::to_string).collect(),
         tags: tags.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect(),
     }

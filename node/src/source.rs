@@ -2,7 +2,7 @@
 
 use crate::config::SourceConfig;
 use consigner_base::error::one_line;
-use consigner_keys::source::{Candidate, DirectorySource, KeyConfigSource, LoosePermissions, Material, SourceError};
+use consigner_keys::source::{Candidate, KeyConfigSource, LoosePermissions, Material, SourceError};
 
 /// The result of reading all sources.
 #[derive(Default)]
@@ -66,9 +66,8 @@ pub async fn gather_with(config: &SourceConfig, loose: LoosePermissions) -> Gath
         let read = blocking(move || KeyConfigSource { directory }.read_with(loose)).await;
         gathered.take(source, None, read);
     }
-    if let Some(keystores) = config.keystores.clone() {
-        let source = keystores.path.display().to_string();
-        let directory = DirectorySource { keystores: keystores.path, passwords: keystores.passwords };
+    if let Some(directory) = config.keystores.clone() {
+        let source = directory.keystores.display().to_string();
         let read = blocking(move || directory.read_with(loose)).await;
         gathered.take(source, Some("keystores-bulk-loading"), read);
     }
@@ -83,12 +82,8 @@ pub async fn gather_with(config: &SourceConfig, loose: LoosePermissions) -> Gath
 )]
 async fn remote(config: &SourceConfig, gathered: &mut Gathered) {
     #[cfg(feature = "aws")]
-    if let Some(secrets) = &config.aws_secrets {
-        let prefixes = secrets.prefixes.clone();
-        let tags = secrets.tags.clone();
-        let source = consigner_keys::source::AwsSecretsSource { aws: secrets.access.to_config(), prefixes, tags };
-        let read = source.read_as(secrets.access_key.as_ref()).await;
-        gathered.take("AWS Secrets Manager".to_owned(), Some("aws-bulk-loading"), read);
+    if let Some(source) = &config.aws_secrets {
+        gathered.take("AWS Secrets Manager".to_owned(), Some("aws-bulk-loading"), source.read().await);
     }
     #[cfg(feature = "azure")]
     if let Some(source) = &config.azure_vault {
@@ -101,11 +96,8 @@ async fn remote(config: &SourceConfig, gathered: &mut Gathered) {
         gathered.take(name, Some("gcp-bulk-loading"), source.read().await);
     }
     #[cfg(feature = "vault")]
-    if let Some(kv) = &config.vault_kv {
-        let mount = kv.mount.clone();
-        let path = kv.path.clone();
-        let name = format!("{}/{mount}/{path}", kv.access.address);
-        let source = consigner_keys::source::VaultKvSource { vault: kv.access.to_config(), mount, path };
+    if let Some(source) = &config.vault_kv {
+        let name = format!("{}/{}/{}", source.vault.address, source.mount, source.path);
         gathered.take(name, None, source.read().await);
     }
 }

@@ -21,5 +21,6 @@ pub(crate) mod vault;
 
 pub use failure::{CallError, Failure};
 pub use settings::{
-    AwsConfig, AzureAuthMode, AzureVault, ClientSecret, GcpProject, SecretText, VaultAuth, VaultConfig,
+    AwsConfig, AwsKmsConfig, AzureAuthMode, AzureVault, ClientSecret, GcpProject, SecretText, VaultAuth, VaultConfig,
+    VaultTransitConfig,
 };

@@ -17,8 +17,28 @@ pub struct AwsConfig {
     pub profile: Option<String>,
 }
 
+/// Which KMS key, and how KMS is reached.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct AwsKmsConfig {
+    /// Id, ARN, alias name or alias ARN of a symmetric key.
+    pub key_id: String,
+    /// Region, endpoint, profile.
+    pub aws: AwsConfig,
+}
+
+/// Which transit key, and how the server is reached.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VaultTransitConfig {
+    /// Server and login.
+    pub vault: VaultConfig,
+    /// Mount of the engine, `transit`.
+    pub mount: String,
+    /// Name of the key.
+    pub key: String,
+}
+
 /// How a Vault server is reached and logged in to.
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub struct VaultConfig {
     /// `https://host:port`, without a path. `http://` sends the token in clear; that is for this machine only.
     pub address: String,
@@ -31,7 +51,7 @@ pub struct VaultConfig {
 }
 
 /// How to log in to Vault.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 pub enum VaultAuth {
     /// An existing token.
     Token {

@@ -11,7 +11,7 @@ use super::sealer::{Sealer, SealerError};
 use crate::random::random;
 use crate::remote::aws::{self, Connection, KeyArn};
 use crate::remote::guard::{Call, Workload};
-use crate::remote::{AwsConfig, CallError, Failure};
+use crate::remote::{AwsConfig, AwsKmsConfig, CallError, Failure};
 use aws_sdk_kms::Client;
 use aws_sdk_kms::operation::generate_data_key::GenerateDataKeyOutput;
 use aws_sdk_kms::primitives::Blob;
@@ -30,15 +30,6 @@ pub const AWS_KMS_SEALER: &str = "aws-kms";
 
 const GENERATE: &str = "kms:GenerateDataKey";
 const DECRYPT: &str = "kms:Decrypt";
-
-/// Which KMS key, and how KMS is reached.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AwsKmsConfig {
-    /// Id, ARN, alias name or alias ARN of a symmetric key.
-    pub key_id: String,
-    /// Region, endpoint, profile.
-    pub aws: AwsConfig,
-}
 
 /// Wraps and opens data keys under a KMS key.
 pub struct AwsKmsSealer {

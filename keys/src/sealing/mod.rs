@@ -22,7 +22,7 @@ mod vault_transit;
 use crate::bls::SecretKey;
 use crate::locked::{Arena, Slot};
 #[cfg(feature = "aws")]
-pub use aws_kms::{AWS_KMS_SEALER, AwsKmsConfig, AwsKmsSealer};
+pub use aws_kms::{AWS_KMS_SEALER, AwsKmsSealer};
 pub(crate) use cipher::Cipher;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
@@ -36,7 +36,7 @@ pub use sealer::{Sealer, SealerError, Sealers};
 use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 #[cfg(feature = "vault")]
-pub use vault_transit::{VAULT_TRANSIT_SEALER, VaultTransitConfig, VaultTransitSealer};
+pub use vault_transit::{VAULT_TRANSIT_SEALER, VaultTransitSealer};
 
 /// Layout of associated data and ciphertext that this version writes and the only one that it reads.
 pub const SEALED_KEY_FORMAT: u8 = 1;

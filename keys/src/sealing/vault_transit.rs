@@ -13,7 +13,7 @@ use crate::random::random;
 use crate::remote::guard::{ATTEMPT_DEADLINE, Call, Workload};
 use crate::remote::http::Refusal;
 use crate::remote::vault::{self, Permission, Session};
-use crate::remote::{CallError, Failure, VaultConfig};
+use crate::remote::{CallError, Failure, VaultTransitConfig};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consigner_base::error::Error;
@@ -37,17 +37,6 @@ const FOREIGN: &[&str] = &["message authentication failed", "invalid ciphertext"
 
 const BINDING_BYTES: usize = ClusterId::LENGTH + 16;
 const PLAINTEXT_BYTES: usize = BINDING_BYTES + 32;
-
-/// Which transit key, and how the server is reached.
-#[derive(Debug, Clone)]
-pub struct VaultTransitConfig {
-    /// Server and login.
-    pub vault: VaultConfig,
-    /// Mount of the engine, `transit`.
-    pub mount: String,
-    /// Name of the key.
-    pub key: String,
-}
 
 /// Wraps and opens data keys under a transit key.
 pub struct VaultTransitSealer {

@@ -5,11 +5,11 @@
 
 use super::error::SourceError;
 use super::paging::{self, Page};
-use super::remote::AwsSecretSpec;
+use super::remote::{AwsSecretSpec, AwsSecretsSource};
 use super::{Candidate, secrets};
 use crate::remote::aws::{self, Connection};
 use crate::remote::guard::{Call, Workload};
-use crate::remote::{AwsConfig, CallError, Failure, SecretText};
+use crate::remote::{AwsConfig, CallError, Failure};
 use aws_sdk_kms::config::Credentials;
 use aws_sdk_secretsmanager::Client;
 use aws_sdk_secretsmanager::types::{ApiErrorType, Filter, FilterNameStringType, SecretListEntry};
@@ -34,26 +34,12 @@ const PAGE_MAX: i32 = 100;
 /// Requests under way at once; 10,000 secrets are 500 requests.
 const CONCURRENCY: usize = 4;
 
-/// All secrets with certain names and tags.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct AwsSecretsSource {
-    /// How AWS is reached.
-    pub aws: AwsConfig,
-    /// Name prefixes; if empty, any name matches.
-    pub prefixes: Vec<String>,
-    /// Tags that a secret must have, all of them.
-    pub tags: Vec<(String, String)>,
-}
-
 impl AwsSecretsSource {
     /// Lists and fetches. The candidates come in the order of the list.
     pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
-        self.read_as(None).await
-    }
-
-    /// As [`Self::read`], with the id and secret of an access key, if any, in place of the standard chain.
-    pub async fn read_as(&self, access_key: Option<&(SecretText, SecretText)>) -> Result<Vec<Candidate>, SourceError> {
-        let credentials = access_key
+        let credentials = self
+            .access_key
+            .as_ref()
             .map(|(id, secret)| Credentials::new(id.0.as_str(), secret.0.as_str(), None, None, "command line"));
         let manager = Manager::connect(&self.aws, credentials).await.map_err(secrets::setup_failed)?;
         let names = paging::list(|next| manager.page(self, next)).await?;

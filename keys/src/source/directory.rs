@@ -22,6 +22,22 @@ pub struct DirectorySource {
 }
 
 impl DirectorySource {
+    /// Files and directories of passwords outside of the directory of keystores, whether they exist or not.
+    #[must_use]
+    pub fn password_paths(&self) -> Vec<PathBuf> {
+        match &self.passwords {
+            // Clients keep passwords beside the keystores. Those below the keystores' own path are scanned with it.
+            Passwords::Beside => {
+                let beside = match self.keystores.parent() {
+                    Some(parent) if self.keystores.file_name().is_some() => parent.to_owned(),
+                    Some(_) | None => self.keystores.join(".."),
+                };
+                passwords::FOLDERS.iter().map(|folder| beside.join(folder)).collect()
+            }
+            Passwords::Directory(path) | Passwords::File(path) => vec![path.clone()],
+        }
+    }
+
     /// As [`Self::read_with`], with a warning for files that other users can read: for an operator's own machine.
     pub fn read(&self) -> Result<Vec<Candidate>, SourceError> {
         self.read_with(LoosePermissions::Warn)

@@ -34,8 +34,6 @@ mod web3signer;
 
 use crate::bls::SecretKey;
 use crate::keystore::{Keystore, Password};
-#[cfg(feature = "aws")]
-pub use aws::AwsSecretsSource;
 use consigner_rules::PublicKey;
 pub use directory::DirectorySource;
 pub use error::SourceError;
@@ -45,12 +43,10 @@ pub use layout::{KEYSTORES_MAX, looks_like_keystore};
 pub use loading::{Loading, Progress};
 pub use passwords::Passwords;
 pub use remote::{
-    AwsSecretCredentials, AwsSecretSpec, AzureVaultSource, GcpSecretsSource, RemoteSecret, VaultSecretAuth,
-    VaultSecretSpec,
+    AwsSecretCredentials, AwsSecretSpec, AwsSecretsSource, AzureVaultSource, GcpSecretsSource, RemoteSecret,
+    VaultKvSource, VaultSecretAuth, VaultSecretSpec,
 };
 pub use resolve::{Fetch, Loaded, Outcome};
-#[cfg(feature = "vault")]
-pub use vault::VaultKvSource;
 pub use web3signer::KeyConfigSource;
 
 /// One key, or one file of keys, that a source offers.

@@ -115,7 +115,7 @@ fn beside(root: &Path) -> Vec<PathBuf> {
     std::iter::once(root.to_path_buf()).chain(nested).collect()
 }
 
-const FOLDERS: &[&str] = &["secrets", "passwords"];
+pub(super) const FOLDERS: &[&str] = &["secrets", "passwords"];
 
 /// Removes duplicates and keeps the order; for short lists.
 pub(super) fn distinct<T: PartialEq>(items: impl Iterator<Item = T>) -> Vec<T> {

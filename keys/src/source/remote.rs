@@ -1,6 +1,6 @@
 //! References to secrets in key services.
 
-use crate::remote::{AzureVault, GcpProject, SecretText};
+use crate::remote::{AwsConfig, AzureVault, GcpProject, SecretText, VaultConfig};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -25,6 +25,30 @@ impl RemoteSecret {
             Self::Azure(_, name) | Self::Gcp(_, name) => name,
         }
     }
+}
+
+/// All secrets of AWS Secrets Manager with certain names and tags.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct AwsSecretsSource {
+    /// How AWS is reached.
+    pub aws: AwsConfig,
+    /// Id and secret to use instead of the standard chain.
+    pub access_key: Option<(SecretText, SecretText)>,
+    /// Name prefixes; if empty, any name matches.
+    pub prefixes: Vec<String>,
+    /// Tags that a secret must have, all of them.
+    pub tags: Vec<(String, String)>,
+}
+
+/// All secrets below a folder of a Vault KV engine.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct VaultKvSource {
+    /// Server and login.
+    pub vault: VaultConfig,
+    /// Mount of the engine, `secret`.
+    pub mount: String,
+    /// The folder below it; empty: everything.
+    pub path: String,
 }
 
 /// All secrets of an Azure Key Vault that have certain tags.

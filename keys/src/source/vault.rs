@@ -4,7 +4,7 @@
 
 use super::Candidate;
 use super::error::SourceError;
-use super::remote::{VaultSecretAuth, VaultSecretSpec};
+use super::remote::{VaultKvSource, VaultSecretAuth, VaultSecretSpec};
 use super::secrets::{self, SECRETS_MAX, invalid};
 use crate::remote::guard::{ATTEMPT_DEADLINE, Call, Workload};
 use crate::remote::vault::{self, Permission, Pins, Session};
@@ -35,17 +35,6 @@ const DEADLINE_MIN: Duration = Duration::from_millis(100);
 const DEADLINE_MAX: Duration = Duration::from_secs(60);
 /// The field that is read when a secret has it; Web3Signer's default.
 const FIELD: &str = "value";
-
-/// All secrets below a folder.
-#[derive(Debug, Clone)]
-pub struct VaultKvSource {
-    /// Server and login.
-    pub vault: VaultConfig,
-    /// Mount of the engine, `secret`.
-    pub mount: String,
-    /// The folder below it; empty: everything.
-    pub path: String,
-}
 
 impl VaultKvSource {
     /// Lists and reads recursively. Takes the field `value` of each secret, or every field if it has none of that name.

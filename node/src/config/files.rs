@@ -6,11 +6,10 @@ use super::keys::NETWORKS;
 use super::node::Config;
 use super::sealer::LocalSecret;
 use super::settings::Settings;
-use super::vault::{VaultAccess, VaultAuth};
 use crate::files::{PrivateFileError, open_owners_alone, open_secret_for};
 use crate::user::{self, User};
 use consigner_base::error::one_line;
-use consigner_keys::remote::ClientSecret;
+use consigner_keys::remote::{ClientSecret, VaultAuth, VaultConfig};
 use consigner_keys::source::{LoosePermissions, Passwords};
 use consigner_net::oauth::KeySet;
 use consigner_storage::database::{PasswordSource, ServerProof};
@@ -53,11 +52,12 @@ impl<'c> Files<'c> {
         self.0.extend(files.into_iter().map(|file| (key.to_owned(), file.as_ref(), kind)));
     }
 
-    fn add_vault(&mut self, section: &str, access: &'c VaultAccess) {
+    fn add_vault(&mut self, section: &str, access: &'c VaultConfig) {
         let key = |word: &str| format!("{section}.{word}");
         self.add(&key("ca"), &access.ca, Kind::Public);
         match &access.auth {
             VaultAuth::Token { file } => self.add(&key("token-file"), file, SECRET),
+            VaultAuth::TokenText(_) => {}
             VaultAuth::AppRole { role_id_file, secret_id_file, .. } => {
                 self.add(&key("role-id-file"), [role_id_file], Kind::Public);
                 self.add(&key("secret-id-file"), [secret_id_file], SECRET);
@@ -155,7 +155,7 @@ impl Config {
             );
         }
         if let Some(transit) = &self.keys.sealer.vault_transit {
-            files.add_vault("keys.sealer.vault-transit", &transit.access);
+            files.add_vault("keys.sealer.vault-transit", &transit.vault);
         }
         files
     }
@@ -166,7 +166,7 @@ impl Config {
         let source = &self.keys.source;
         files.add("keys.source.key-config-path", &source.key_config, Kind::Directory);
         if let Some(keystores) = &source.keystores {
-            files.add("keys.source.keystores-path", [&keystores.path], Kind::Directory);
+            files.add("keys.source.keystores-path", [&keystores.keystores], Kind::Directory);
             match &keystores.passwords {
                 Passwords::Beside => {}
                 Passwords::Directory(path) => {
@@ -183,7 +183,7 @@ impl Config {
             files.add("keys.source.azure-vault.client-secret-file", [file], SECRET);
         }
         if let Some(kv) = &source.vault_kv {
-            files.add_vault("keys.source.vault-kv", &kv.access);
+            files.add_vault("keys.source.vault-kv", &kv.vault);
         }
         let Some(postgres) = &self.archive.postgres else { return files };
         if let ServerProof::Tls { ca, identity } = &postgres.database.server {

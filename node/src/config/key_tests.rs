@@ -3,10 +3,10 @@
 use super::KeyManagerConfig;
 use super::sealer::{LocalSecret, SealerKind};
 use super::tests::{MINIMAL, loaded};
-use super::vault::VaultAuth;
 use super::{Config, ConfigError, load};
 use crate::certs::CertificateDir;
 use consigner_api::RateLimit;
+use consigner_keys::remote::VaultAuth;
 use consigner_keys::source::Passwords;
 use consigner_net::tls::ClientAuth;
 use std::os::unix::fs::PermissionsExt as _;
@@ -57,10 +57,10 @@ fn every_kind_of_sealer_is_understood() {
     assert_eq!(local.previous_passphrase_files, [Path::new("/old")]);
     let kms = sealer.aws_kms.unwrap();
     assert_eq!(kms.key_id, "alias/signer");
-    assert_eq!(kms.access.endpoint.as_deref(), Some("http://127.0.0.1:5555"));
+    assert_eq!(kms.aws.endpoint.as_deref(), Some("http://127.0.0.1:5555"));
     let transit = sealer.vault_transit.unwrap();
-    assert_eq!((transit.access.address.as_str(), transit.mount.as_str()), ("https://vault:8200", "t"));
-    let VaultAuth::AppRole { mount, role_id_file, .. } = &transit.access.auth else { panic!("not approle") };
+    assert_eq!((transit.vault.address.as_str(), transit.mount.as_str()), ("https://vault:8200", "t"));
+    let VaultAuth::AppRole { mount, role_id_file, .. } = &transit.vault.auth else { panic!("not approle") };
     assert_eq!((mount.as_str(), named(role_id_file)), ("approle", "r"));
 }
 
@@ -70,7 +70,7 @@ fn every_login_to_vault_is_understood() {
         let keys = format!(
             "keys: {{sealer: {{use: vault-transit, vault-transit: {{address: \"https://v\", key: k, {login}}}}}}}\n"
         );
-        with(&keys).unwrap().keys.sealer.vault_transit.unwrap().access.auth
+        with(&keys).unwrap().keys.sealer.vault_transit.unwrap().vault.auth
     };
     assert_eq!(auth("auth: token"), VaultAuth::Token { file: None });
     assert!(matches!(auth("token-file: t"), VaultAuth::Token { file: Some(_) }));

@@ -29,7 +29,7 @@ pub mod source;
 mod tests;
 pub mod tree;
 pub mod values;
-pub mod vault;
+mod vault;
 pub mod web3signer;
 
 pub use access::{ApiConfig, AuditConfig, KeyManagerConfig};

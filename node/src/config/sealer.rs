@@ -6,7 +6,7 @@
 use super::keys::SEALERS;
 use super::resolve::Resolver;
 use super::values;
-use super::vault::VaultAccess;
+use consigner_keys::remote::{AwsConfig, AwsKmsConfig, VaultTransitConfig};
 use std::path::PathBuf;
 
 /// The sealers of a node; the one in use is always configured.
@@ -51,47 +51,6 @@ pub enum LocalSecret {
     KeyFile(PathBuf),
     /// A passphrase, stretched.
     PassphraseFile(PathBuf),
-}
-
-/// See `keys.sealer.aws-kms.*`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AwsKmsConfig {
-    /// Id, ARN or alias.
-    pub key_id: String,
-    /// How AWS is reached.
-    pub access: AwsAccess,
-}
-
-/// How AWS is reached; credentials come from the standard chain.
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct AwsAccess {
-    /// Overrides the region of the standard chain.
-    pub region: Option<String>,
-    /// Overrides the region's endpoint.
-    pub endpoint: Option<String>,
-    /// Profile of the configuration files.
-    pub profile: Option<String>,
-}
-
-#[cfg(feature = "aws")]
-impl AwsAccess {
-    /// Converts to the type of `keys`.
-    #[must_use]
-    pub fn to_config(&self) -> consigner_keys::remote::AwsConfig {
-        let Self { region, endpoint, profile } = self.clone();
-        consigner_keys::remote::AwsConfig { region, endpoint, profile }
-    }
-}
-
-/// See `keys.sealer.vault-transit.*`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VaultTransitConfig {
-    /// How the server is reached.
-    pub access: VaultAccess,
-    /// Mount of the engine.
-    pub mount: String,
-    /// Name of the key.
-    pub key: String,
 }
 
 impl SealerKind {
@@ -155,15 +114,15 @@ impl Resolver<'_> {
     }
 
     fn aws_kms(&mut self) -> Option<AwsKmsConfig> {
-        let access = self.aws_access("keys.sealer.aws-kms");
+        let aws = self.aws_access("keys.sealer.aws-kms");
         let key_id = self.text("keys.sealer.aws-kms.key-id")?;
         self.needs_feature("keys.sealer.aws-kms.key-id", "aws", cfg!(feature = "aws"));
-        Some(AwsKmsConfig { key_id, access })
+        Some(AwsKmsConfig { key_id, aws })
     }
 
     /// Region, endpoint and profile of a section.
-    pub(super) fn aws_access(&mut self, section: &str) -> AwsAccess {
-        AwsAccess {
+    pub(super) fn aws_access(&mut self, section: &str) -> AwsConfig {
+        AwsConfig {
             region: self.text(&format!("{section}.region")),
             endpoint: self.optional(&format!("{section}.endpoint"), values::service_url),
             profile: self.text(&format!("{section}.profile")),
@@ -180,6 +139,6 @@ impl Resolver<'_> {
         }
         let mount = self.value("keys.sealer.vault-transit.mount", values::text);
         let key = self.text(KEY);
-        Some(VaultTransitConfig { access: self.vault_access("keys.sealer.vault-transit")?, mount, key: key? })
+        Some(VaultTransitConfig { vault: self.vault_access("keys.sealer.vault-transit")?, mount, key: key? })
     }
 }

@@ -1,11 +1,11 @@
 //! `keys.source.*` and `keys.decrypt.*`: where a node finds keys to import.
 
 use super::resolve::Resolver;
-use super::sealer::AwsAccess;
 use super::values;
-use super::vault::VaultAccess;
-use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject, SecretText};
-use consigner_keys::source::{AzureVaultSource, GcpSecretsSource, LoosePermissions, Passwords};
+use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject};
+use consigner_keys::source::{
+    AwsSecretsSource, AzureVaultSource, DirectorySource, GcpSecretsSource, LoosePermissions, Passwords, VaultKvSource,
+};
 use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -16,93 +16,19 @@ pub struct SourceConfig {
     /// Directory of Web3Signer key configuration files.
     pub key_config: Option<PathBuf>,
     /// Directory of keystores.
-    pub keystores: Option<KeystoresConfig>,
+    pub keystores: Option<DirectorySource>,
     /// AWS Secrets Manager.
-    pub aws_secrets: Option<AwsSecretsConfig>,
+    pub aws_secrets: Option<AwsSecretsSource>,
     /// An Azure Key Vault.
     pub azure_vault: Option<AzureVaultSource>,
     /// GCP Secret Manager.
     pub gcp_secrets: Option<GcpSecretsSource>,
     /// A Vault KV v2 engine.
-    pub vault_kv: Option<VaultKvConfig>,
+    pub vault_kv: Option<VaultKvSource>,
     /// Time between scans of the directories.
     pub poll_interval: Duration,
     /// Whether to accept key files that other users can read.
     pub allow_loose_permissions: bool,
-}
-
-impl SourceConfig {
-    /// How to treat key files that other users can read.
-    #[must_use]
-    pub const fn loose_files(&self) -> LoosePermissions {
-        if self.allow_loose_permissions { LoosePermissions::Warn } else { LoosePermissions::Refuse }
-    }
-}
-
-/// See `keys.source.keystores-*`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct KeystoresConfig {
-    /// The directory.
-    pub path: PathBuf,
-    /// Where its passwords are.
-    pub passwords: Passwords,
-}
-
-/// See `keys.source.aws-secrets.*`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct AwsSecretsConfig {
-    /// How AWS is reached.
-    pub access: AwsAccess,
-    /// Id and secret to use instead of the standard chain.
-    pub access_key: Option<(SecretText, SecretText)>,
-    /// Name prefixes; empty: any name.
-    pub prefixes: Vec<String>,
-    /// Tags that a secret must have, all of them.
-    pub tags: Vec<(String, String)>,
-}
-
-/// See `keys.source.vault-kv.*`.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct VaultKvConfig {
-    /// How the server is reached.
-    pub access: VaultAccess,
-    /// Mount of the engine.
-    pub mount: String,
-    /// Folder below it; empty: everything.
-    pub path: String,
-}
-
-/// See `keys.decrypt.*`.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DecryptConfig {
-    /// Keystores decrypted in parallel.
-    pub threads: NonZeroUsize,
-    /// The total memory of their key derivations, in bytes.
-    pub memory_max: u64,
-}
-
-/// One keystore of the usual cost (scrypt, n = 2^18, r = 8) takes 256 MiB; less would refuse every such keystore.
-const DECRYPT_MEMORY_LEAST: u64 = 256 << 20;
-
-/// Names of a client's folder of passwords, as `consigner_keys::source` looks for them.
-const PASSWORD_FOLDERS: [&str; 2] = ["secrets", "passwords"];
-
-impl KeystoresConfig {
-    /// Files and directories of passwords outside of the directory of keystores, whether they exist or not.
-    #[must_use]
-    pub fn password_paths(&self) -> Vec<PathBuf> {
-        match &self.passwords {
-            // Clients keep passwords beside the keystores. Those below the keystores' own path are scanned with it.
-            Passwords::Beside => {
-                let beside = match self.path.parent() {
-                    Some(parent) if self.path.file_name().is_some() => parent.to_owned(),
-                    Some(_) | None => self.path.join(".."),
-                };
-                PASSWORD_FOLDERS.iter().map(|folder| beside.join(folder)).collect()
-            }
-            Passwords::Directory(path) | Passwords::File(path) => vec![path.clone()],
-        }
-    }
 }
 
 impl SourceConfig {
@@ -116,7 +42,25 @@ impl SourceConfig {
             && self.gcp_secrets.is_none()
             && self.vault_kv.is_none()
     }
+
+    /// How to treat key files that other users can read.
+    #[must_use]
+    pub const fn loose_files(&self) -> LoosePermissions {
+        if self.allow_loose_permissions { LoosePermissions::Warn } else { LoosePermissions::Refuse }
+    }
 }
+
+/// See `keys.decrypt.*`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct DecryptConfig {
+    /// Keystores decrypted in parallel.
+    pub threads: NonZeroUsize,
+    /// The total memory of their key derivations, in bytes.
+    pub memory_max: u64,
+}
+
+/// One keystore of the usual cost (scrypt, n = 2^18, r = 8) takes 256 MiB; less would refuse every such keystore.
+const DECRYPT_MEMORY_LEAST: u64 = 256 << 20;
 
 /// `name=value`, or a name alone for a tag without a value, as Web3Signer has it.
 #[must_use]
@@ -139,7 +83,7 @@ impl Resolver<'_> {
         }
     }
 
-    fn keystores(&mut self) -> Option<KeystoresConfig> {
+    fn keystores(&mut self) -> Option<DirectorySource> {
         const PATH: &str = "keys.source.keystores-path";
         const DIRECTORY: &str = "keys.source.keystores-passwords-path";
         const FILE: &str = "keys.source.keystores-password-file";
@@ -149,12 +93,15 @@ impl Resolver<'_> {
             self.unused(|path| [DIRECTORY, FILE].contains(&path), PATH, "there are no keystores to open");
         }
         self.excludes(FILE, DIRECTORY, "the passwords are in one place");
-        Some(KeystoresConfig { path: self.path(PATH)?, passwords: directory.or(file).unwrap_or(Passwords::Beside) })
+        Some(DirectorySource {
+            keystores: self.path(PATH)?,
+            passwords: directory.or(file).unwrap_or(Passwords::Beside),
+        })
     }
 
-    fn aws_secrets(&mut self) -> Option<AwsSecretsConfig> {
-        let source = AwsSecretsConfig {
-            access: self.aws_access("keys.source.aws-secrets"),
+    fn aws_secrets(&mut self) -> Option<AwsSecretsSource> {
+        let source = AwsSecretsSource {
+            aws: self.aws_access("keys.source.aws-secrets"),
             access_key: self.settings.logins.aws.clone(),
             prefixes: self.list("keys.source.aws-secrets.prefixes-filter", values::texts).unwrap_or_default(),
             tags: self.list("keys.source.aws-secrets.tags", values::pairs).unwrap_or_default(),
@@ -206,10 +153,10 @@ impl Resolver<'_> {
         enabled
     }
 
-    fn vault_kv(&mut self) -> Option<VaultKvConfig> {
+    fn vault_kv(&mut self) -> Option<VaultKvSource> {
         let mount = self.value("keys.source.vault-kv.mount", values::text);
         let path = self.value("keys.source.vault-kv.path", |path| Some(path.trim_matches('/').to_owned()));
-        Some(VaultKvConfig { access: self.vault_access("keys.source.vault-kv")?, mount, path })
+        Some(VaultKvSource { vault: self.vault_access("keys.source.vault-kv")?, mount, path })
     }
 
     pub(super) fn decrypt(&mut self) -> DecryptConfig {

@@ -48,17 +48,12 @@ pub async fn build(config: &SealerConfig, cluster_id: ClusterId) -> Result<Seale
     }
     #[cfg(feature = "aws")]
     if let Some(kms) = &config.aws_kms {
-        let kms = consigner_keys::AwsKmsConfig { key_id: kms.key_id.clone(), aws: kms.access.to_config() };
-        let sealer = consigner_keys::AwsKmsSealer::connect(kms).await;
+        let sealer = consigner_keys::AwsKmsSealer::connect(kms.clone()).await;
         sealers.push(Arc::new(sealer.map_err(|source| SealersError::Remote { kind: "aws-kms", source })?));
     }
     #[cfg(feature = "vault")]
     if let Some(transit) = &config.vault_transit {
-        let sealer = consigner_keys::VaultTransitSealer::connect(consigner_keys::VaultTransitConfig {
-            vault: transit.access.to_config(),
-            mount: transit.mount.clone(),
-            key: transit.key.clone(),
-        });
+        let sealer = consigner_keys::VaultTransitSealer::connect(transit.clone());
         sealers.push(Arc::new(sealer.map_err(|source| SealersError::Remote { kind: "vault-transit", source })?));
     }
     let in_use = config.in_use.word();

@@ -3,10 +3,9 @@
 use crate::doctor::report::Verdict;
 use crate::doctor::setup::NodeSetup;
 use consigner_base::error::one_line;
-use consigner_keys::remote::ClientSecret;
+use consigner_keys::remote::{ClientSecret, VaultAuth};
 use consigner_keys::source::{KeyConfigSource, Material, RemoteSecret, SourceError, VaultSecretAuth};
 use consigner_node::config::keys::{Form, KEYS};
-use consigner_node::config::vault::VaultAuth;
 use consigner_node::config::{KeysConfig, Settings};
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -30,10 +29,10 @@ pub fn logins(node: &NodeSetup) -> Verdict {
         Verdict::pass(format!("keys.source.azure-vault logs in by {}", written("keys.source.azure-vault.auth-mode")))
     };
     let services = [
-        sealer.vault_transit.as_ref().map(|transit| vault("keys.sealer.vault-transit", &transit.access.auth)),
-        source.vault_kv.as_ref().map(|kv| vault("keys.source.vault-kv", &kv.access.auth)),
-        sealer.aws_kms.as_ref().map(|kms| aws("keys.sealer.aws-kms", kms.access.profile.as_deref())),
-        source.aws_secrets.as_ref().map(|secrets| aws("keys.source.aws-secrets", secrets.access.profile.as_deref())),
+        sealer.vault_transit.as_ref().map(|transit| vault("keys.sealer.vault-transit", &transit.vault.auth)),
+        source.vault_kv.as_ref().map(|kv| vault("keys.source.vault-kv", &kv.vault.auth)),
+        sealer.aws_kms.as_ref().map(|kms| aws("keys.sealer.aws-kms", kms.aws.profile.as_deref())),
+        source.aws_secrets.as_ref().map(|secrets| aws("keys.source.aws-secrets", secrets.aws.profile.as_deref())),
         source.azure_vault.as_ref().map(|source| azure(source.vault.client_secret.as_ref())),
         source.gcp_secrets.as_ref().map(|_| Verdict::pass("keys.source.gcp-secrets uses the default credentials")),
         source.key_config.as_deref().map(literals),

@@ -131,7 +131,7 @@ impl SourceFiles {
             });
         }
         if let Some(keystores) = &source.keystores {
-            found.add(&keystores.path, 0, &|_| true);
+            found.add(&keystores.keystores, 0, &|_| true);
             if let Passwords::Directory(directory) = &keystores.passwords {
                 found.add(directory, 0, &|_| true);
             }

@@ -3,11 +3,11 @@
 use crate::access::AccessArgs;
 use clap::Args;
 use consigner_keys::DecryptPool;
-use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject};
-use consigner_keys::source::{AzureVaultSource, GcpSecretsSource, Passwords};
-use consigner_node::config::sealer::AwsAccess;
-use consigner_node::config::source::{AwsSecretsConfig, KeystoresConfig, VaultKvConfig, azure_tag};
-use consigner_node::config::vault::{VaultAccess, VaultAuth};
+use consigner_keys::remote::{AwsConfig, AzureAuthMode, AzureVault, ClientSecret, GcpProject, VaultAuth, VaultConfig};
+use consigner_keys::source::{
+    AwsSecretsSource, AzureVaultSource, DirectorySource, GcpSecretsSource, Passwords, VaultKvSource,
+};
+use consigner_node::config::source::azure_tag;
 use consigner_node::config::{SourceConfig, values};
 use consigner_rules::PublicKey;
 use std::num::NonZeroUsize;
@@ -179,7 +179,8 @@ impl SourceArgs {
 
     /// The sources that the flags name.
     pub(in crate::keys) fn config(&self) -> Result<SourceConfig, String> {
-        let keystores = self.from.clone().map(|path| KeystoresConfig { path, passwords: self.passwords_of() });
+        let keystores =
+            self.from.clone().map(|keystores| DirectorySource { keystores, passwords: self.passwords_of() });
         let config = SourceConfig {
             key_config: self.web3signer_config.clone(),
             keystores,
@@ -228,17 +229,17 @@ impl SourceArgs {
 }
 
 impl AwsArgs {
-    fn config(&self) -> Result<Option<AwsSecretsConfig>, String> {
+    fn config(&self) -> Result<Option<AwsSecretsSource>, String> {
         if !self.aws_secrets {
             return Ok(None);
         }
         compiled(cfg!(feature = "aws"), "--aws-secrets", "aws")?;
-        let access = AwsAccess {
+        let aws = AwsConfig {
             region: self.region.clone(),
             endpoint: self.aws_endpoint.clone(),
             profile: self.aws_profile.clone(),
         };
-        Ok(Some(AwsSecretsConfig { access, access_key: None, prefixes: self.prefix.clone(), tags: self.tag.clone() }))
+        Ok(Some(AwsSecretsSource { aws, access_key: None, prefixes: self.prefix.clone(), tags: self.tag.clone() }))
     }
 }
 
@@ -271,17 +272,17 @@ impl GcpArgs {
 }
 
 impl VaultArgs {
-    fn config(&self) -> Result<Option<VaultKvConfig>, String> {
+    fn config(&self) -> Result<Option<VaultKvSource>, String> {
         let Some(address) = self.vault_kv.clone() else { return Ok(None) };
         compiled(cfg!(feature = "vault"), "--vault-kv", "vault")?;
-        let access = VaultAccess {
+        let vault = VaultConfig {
             address,
             namespace: self.vault_namespace.clone(),
             ca: self.vault_ca.clone(),
             auth: VaultAuth::Token { file: self.vault_token_file.clone() },
         };
         let path = self.vault_path.trim_matches('/').to_owned();
-        Ok(Some(VaultKvConfig { access, mount: self.vault_mount.clone(), path }))
+        Ok(Some(VaultKvSource { vault, mount: self.vault_mount.clone(), path }))
     }
 }
 

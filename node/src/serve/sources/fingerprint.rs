@@ -62,8 +62,7 @@ fn add_file(metadata: &Metadata, hash: &mut Sha256) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::source::KeystoresConfig;
-    use consigner_keys::source::Passwords;
+    use consigner_keys::source::{DirectorySource, Passwords};
 
     #[test]
     fn files_that_come_change_or_go_are_seen_and_nothing_else() {
@@ -90,7 +89,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("validators");
         std::fs::create_dir(&path).unwrap();
-        let config = KeystoresConfig { path: path.clone(), passwords: Passwords::Beside };
+        let config = DirectorySource { keystores: path.clone(), passwords: Passwords::Beside };
         let look = || of(&[vec![path.clone()], config.password_paths()].concat());
         for folder in ["secrets", "passwords"] {
             let before = look();

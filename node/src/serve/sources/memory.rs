@@ -29,8 +29,7 @@ fn of_sources(sources: &SourceConfig, memory_limit: &MemoryLimit) -> Vec<(&'stat
     if memory_limit.clone().admits(KDF_MEMORY_BYTES_MAX, SPARE_BYTES).is_ok() {
         return Vec::new();
     }
-    let keystores = sources.keystores.clone();
-    let keystores = keystores.map(|found| DirectorySource { keystores: found.path, passwords: found.passwords }.read());
+    let keystores = sources.keystores.as_ref().map(DirectorySource::read);
     let configured = sources.key_config.clone().map(|directory| KeyConfigSource { directory }.read());
     let shortage = |candidates: Vec<Candidate>| {
         let refused =
@@ -60,7 +59,6 @@ fn needed(candidate: &Candidate) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::config::source::KeystoresConfig;
     use consigner_keys::development::interop_secret;
     use consigner_keys::source::Passwords;
     use consigner_keys::{Keystore, Password};
@@ -76,7 +74,7 @@ mod tests {
         }
         let sources = SourceConfig {
             key_config: None,
-            keystores: Some(KeystoresConfig { path: dir.path().to_owned(), passwords: Passwords::Beside }),
+            keystores: Some(DirectorySource { keystores: dir.path().to_owned(), passwords: Passwords::Beside }),
             aws_secrets: None,
             azure_vault: None,
             gcp_secrets: None,

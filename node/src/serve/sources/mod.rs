@@ -122,7 +122,7 @@ impl Sources {
     async fn watched(&self) -> Arc<[PathBuf]> {
         let mut paths: Vec<PathBuf> = self.config.key_config.iter().cloned().collect();
         if let Some(keystores) = &self.config.keystores {
-            paths.push(keystores.path.clone());
+            paths.push(keystores.keystores.clone());
             paths.extend(keystores.password_paths());
         }
         if let Some(directory) = self.config.key_config.clone() {
