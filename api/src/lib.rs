@@ -56,7 +56,4 @@ pub use keymanager::token::{TOKEN_BYTES_MAX, TOKEN_CHARS_MIN, TokenError, TokenH
 pub use limits::{CredentialBackoff, Limits, ListenerRates, RateLimit};
 pub use metrics::describe as describe_metrics;
 pub use reload::{AlreadyRunning, BulkLoad, ReloadState, ReloadStatus, Reloader};
-pub use router::{
-    AdminListener, AdminProof, TokenListener, admin_router, keymanager_router, router, router_with_readiness,
-    token_router,
-};
+pub use router::{admin_router, keymanager_router, router, router_with_readiness, token_router};

@@ -11,6 +11,7 @@ use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::Response;
 use consigner_net::HostAllowlist;
+use consigner_net::tls::ClientAuth;
 use http::header::WWW_AUTHENTICATE;
 use http::{HeaderValue, StatusCode};
 use std::sync::Arc;
@@ -36,51 +37,27 @@ pub fn router_with_readiness(app: Arc<App>, node_ready: NodeReadiness) -> Router
 
 /// The key manager API alone, for a dedicated listener with its own limits. Independent of [`App::keymanager`], which
 /// configures the API port.
-pub fn keymanager_router(app: Arc<App>, door: KeyManagerListener) -> Router {
-    let KeyManagerListener { hosts, proof, rate } = door;
+pub fn keymanager_router(app: Arc<App>, options: KeyManagerListener) -> Router {
+    let KeyManagerListener { hosts, proof, rate } = options;
     let listener = ListenerKind::KeyManager { certificate: proof.requires_certificate() };
     let shared =
         ListenerState { keymanager: Some(KeyManagerAuth::new(proof, rate)), ..ListenerState::new(app, listener) };
     assemble(shared, hosts, endpoints::key_manager())
 }
 
-/// The administrators' API on a listener of its own.
-#[derive(Debug, Clone)]
-pub struct AdminListener {
-    /// Which hosts a request may name there.
-    pub hosts: HostAllowlist,
-    /// Whether the handshake requires a certificate.
-    pub proof: AdminProof,
-}
-
-/// Whether the handshake of the admin listener requires a certificate.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum AdminProof {
-    /// A client certificate; tokens and access tokens count on top of it.
-    Certificate,
-    /// A client certificate if the caller has one; a token or an access token may do without.
-    Optional,
-}
-
-/// `/admin/v1` and `/reload` alone, to be served by a listener of their own; with [`App::admin_on_api`] unset.
-pub fn admin_router(app: Arc<App>, door: AdminListener) -> Router {
-    let listener = ListenerKind::Admin { certificate: door.proof == AdminProof::Certificate };
-    assemble(ListenerState::new(app, listener), door.hosts, endpoints::administration())
-}
-
-/// The listener of clients that have a token instead of a certificate.
-#[derive(Debug, Clone)]
-pub struct TokenListener {
-    /// Which hosts a request may name there.
-    pub hosts: HostAllowlist,
+/// `/admin/v1` and `/reload` alone, to be served by a listener of their own; with [`App::admin_on_api`] unset. Where the
+/// client certificate is optional, a token or an access token may do without one.
+pub fn admin_router(app: Arc<App>, hosts: HostAllowlist, client_auth: ClientAuth) -> Router {
+    let listener = ListenerKind::Admin { certificate: client_auth == ClientAuth::Required };
+    assemble(ListenerState::new(app, listener), hosts, endpoints::administration())
 }
 
 /// The endpoints of validator clients for callers with a cluster token (`Bearer`, or `Basic` with the token as
 /// password), for a listener whose client certificate is optional. Health endpoints require credentials too, since the
 /// handshake checks none.
-pub fn token_router(app: Arc<App>, door: TokenListener, node_ready: NodeReadiness) -> Router {
+pub fn token_router(app: Arc<App>, hosts: HostAllowlist, node_ready: NodeReadiness) -> Router {
     let shared = ListenerState { node_ready, ..ListenerState::new(app, ListenerKind::Token) };
-    assemble(shared, door.hosts, endpoints::validator_clients()).layer(map_response(offering_basic))
+    assemble(shared, hosts, endpoints::validator_clients()).layer(map_response(offering_basic))
 }
 
 /// Some clients send the password in a URL only when they are asked for it.

@@ -8,10 +8,10 @@ use axum::Router;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consigner_api::{
-    AdminListener, AdminProof, KeyManagerListener, KeyManagerProof, TokenHash, TokenListener, admin_router,
-    keymanager_router, router, token_router,
+    KeyManagerListener, KeyManagerProof, TokenHash, admin_router, keymanager_router, router, token_router,
 };
 use consigner_keys::development::interop_secret;
+use consigner_net::tls::ClientAuth;
 use consigner_net::{HostAllowlist, PeerCertificate};
 use http::Method;
 use http::header::{AUTHORIZATION, HOST, WWW_AUTHENTICATE};
@@ -83,13 +83,13 @@ impl Doors {
         });
         let keymanager =
             |proof| keymanager_router(app.clone(), KeyManagerListener { hosts: hosts(), proof, rate: UNHURRIED });
-        let admin = |proof| admin_router(app.clone(), AdminListener { hosts: hosts(), proof });
+        let admin = |client_auth| admin_router(app.clone(), hosts(), client_auth);
         Self {
             keymanager_by_token: keymanager(KeyManagerProof::Token(TokenHash::of(TOKEN).unwrap())),
             keymanager_by_policy: keymanager(KeyManagerProof::Policy),
-            admin: admin(AdminProof::Certificate),
-            admin_optional: admin(AdminProof::Optional),
-            tokens: token_router(app.clone(), TokenListener { hosts: hosts() }, Arc::new(|| Ok(()))),
+            admin: admin(ClientAuth::Required),
+            admin_optional: admin(ClientAuth::Optional),
+            tokens: token_router(app.clone(), hosts(), Arc::new(|| Ok(()))),
             api: router(app),
         }
     }
@@ -301,7 +301,7 @@ async fn this_nodes_own_lists_only_take_away() {
         app.clients = consigner_api::ClientPolicy::Named(vec!["other".to_owned()]);
     });
     let (_, signs) = node.token("vc-token", &["validator"]).await;
-    let named_tokens = token_router(named.clone(), TokenListener { hosts: hosts() }, Arc::new(|| Ok(())));
+    let named_tokens = token_router(named.clone(), hosts(), Arc::new(|| Ok(())));
     let named = router(named);
     let row = |door, who, ask, status, says| Row { door, who, ask, status, says };
     check(vec![
@@ -318,8 +318,7 @@ async fn this_nodes_own_lists_only_take_away() {
         app.admin_ca_required = true;
     });
     let own_ca = |name| PeerCertificate { from_admin_ca: true, ..certificate(name) };
-    let (api, optional) =
-        (router(app.clone()), admin_router(app, AdminListener { hosts: hosts(), proof: AdminProof::Optional }));
+    let (api, optional) = (router(app.clone()), admin_router(app, hosts(), ClientAuth::Optional));
     let (_, operates) = node.token("ops", &["operator"]).await;
     check(vec![
         row(&api, "another CA", status().by("admin"), 403, "administrators' CA"),

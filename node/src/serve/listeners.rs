@@ -7,7 +7,7 @@ use super::readiness::Readiness;
 use super::token::TokenFile;
 use super::{assembly, logging, refusals, telemetry};
 use crate::config::{Config, Listener};
-use consigner_api::{AdminListener, AdminProof, App, KeyManagerListener, KeyManagerProof, TokenListener};
+use consigner_api::{App, KeyManagerListener, KeyManagerProof};
 use consigner_net::tls::ClientAuth;
 use consigner_net::{
     HttpListener, HttpService, ListenerCounters, ListenerLimits, ListenerOptions, ReloadableTls, prometheus,
@@ -105,14 +105,11 @@ pub(super) async fn open_listeners(
         clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
     }
     if let Some((socket, own)) = admin {
-        let proof = if is_optional(own) { AdminProof::Optional } else { AdminProof::Certificate };
-        let routes =
-            consigner_api::admin_router(app.clone(), AdminListener { hosts: own.host_allowlist.clone(), proof });
+        let routes = consigner_api::admin_router(app.clone(), own.host_allowlist.clone(), own.tls.client_auth);
         clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
     }
     if let Some((socket, own)) = token_door {
-        let hosts = own.host_allowlist.clone();
-        let routes = consigner_api::token_router(app.clone(), TokenListener { hosts }, ready);
+        let routes = consigner_api::token_router(app.clone(), own.host_allowlist.clone(), ready);
         let routes = GracefulClose::new(routes, readiness.clone(), is_ready);
         clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
     }
@@ -165,18 +162,14 @@ impl Binder<'_> {
     }
 }
 
-fn is_optional(own: &Listener) -> bool {
-    own.tls.client_auth == ClientAuth::Optional
-}
-
 /// The authentication and limits of the key manager API's own listener.
 fn keymanager_options(config: &Config, own: &Listener, token: Option<&TokenFile>) -> KeyManagerListener {
     let rate = assembly::keymanager_rate(config.keymanager.as_ref().and_then(|keymanager| keymanager.rate));
     let token = token.map(TokenFile::hash);
-    let proof = match (is_optional(own), token) {
-        (true, Some(token)) => KeyManagerProof::Token(token),
-        (true, None) => KeyManagerProof::Policy,
-        (false, token) => KeyManagerProof::AdminCertificate { token },
+    let proof = match (own.tls.client_auth, token) {
+        (ClientAuth::Optional, Some(token)) => KeyManagerProof::Token(token),
+        (ClientAuth::Optional, None) => KeyManagerProof::Policy,
+        (ClientAuth::Required, token) => KeyManagerProof::AdminCertificate { token },
     };
     KeyManagerListener { hosts: own.host_allowlist.clone(), proof, rate }
 }
