@@ -1,6 +1,6 @@
 //! The sections `api`, `keymanager`, `oauth`, `limits` and `audit`.
 
-use super::listener::Listener;
+use super::listener::{Listener, ListenerName};
 use super::resolve::Resolver;
 use super::values;
 use consigner_api::{CredentialBackoff, FollowerRequests, Limits, ListenerRates, RateLimit};
@@ -92,7 +92,7 @@ impl Resolver<'_> {
     pub(super) fn keymanager(&mut self, api: &Listener) -> Option<KeyManagerConfig> {
         const CERTIFICATE: &str = "keymanager.tls.client-certificate";
         let keymanager = KeyManagerConfig {
-            listener: self.extra_listener("keymanager", api),
+            listener: self.extra_listener(ListenerName::KeyManager, api),
             token_file: self.path("keymanager.token-file"),
             rate: self.rate("keymanager.rate"),
         };

@@ -3,6 +3,7 @@
 use super::diagnostics::Diagnostics;
 use super::error::ConfigError;
 use super::keys::NETWORKS;
+use super::listener::ListenerName;
 use super::node::Config;
 use super::sealer::LocalSecret;
 use super::settings::Settings;
@@ -119,7 +120,7 @@ impl Config {
         let mut files = Files::default();
         let api = self.api.listener.tls_files();
         for listener in self.listeners() {
-            let inherits = !matches!(listener.section, "api" | "peer");
+            let inherits = !matches!(listener.section, ListenerName::Api | ListenerName::Peer);
             for (word, file) in listener.tls_files().into_iter().filter(|file| !(inherits && api.contains(file))) {
                 let kind = match word {
                     "pkcs12-password-file" => SECRET,

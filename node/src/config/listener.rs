@@ -7,14 +7,53 @@ use consigner_net::tls::{
 };
 use consigner_net::{Balancers, IpAllowlist};
 use consigner_net::{ClientTls, HostAllowlist, ServerTls};
+use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+
+/// The listeners that a node can have.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub enum ListenerName {
+    /// The API port, for validator clients and operators.
+    Api,
+    /// For the key manager API alone.
+    KeyManager,
+    /// For administrators alone.
+    Admin,
+    /// For validator clients with a token instead of a certificate.
+    Token,
+    /// For the other nodes.
+    Peer,
+    /// For Prometheus; it has no TLS.
+    Metrics,
+}
+
+impl ListenerName {
+    /// Its section of the configuration, which is also its name in logs and metrics.
+    #[must_use]
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Api => "api",
+            Self::KeyManager => "keymanager",
+            Self::Admin => "admin",
+            Self::Token => "token-door",
+            Self::Peer => "peer",
+            Self::Metrics => "metrics",
+        }
+    }
+}
+
+impl fmt::Display for ListenerName {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str(self.as_str())
+    }
+}
 
 /// A listener with TLS.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Listener {
-    /// Its section of the configuration, which is also its name in logs and metrics.
-    pub section: &'static str,
+    /// Which one it is.
+    pub section: ListenerName,
     /// Where to listen.
     pub listen: SocketAddr,
     /// Host headers that are served; the peer listener does not check them.
@@ -60,7 +99,7 @@ impl Listener {
                 vec![("pkcs12", file.as_path()), ("pkcs12-password-file", password_file)]
             }
         };
-        let ca = if self.section == "peer" { "ca" } else { "client-ca" };
+        let ca = if self.section == ListenerName::Peer { "ca" } else { "client-ca" };
         let trusted =
             [(ca, tls.trust.ca()), ("known-clients", tls.trust.known_clients()), ("admin-ca", tls.admin_ca.as_ref())];
         files.extend(trusted.into_iter().filter_map(|(word, file)| Some((word, file?.as_path()))));
@@ -81,12 +120,12 @@ impl Resolver<'_> {
             self.needs("api.tls.client-ca", "a path, or api.tls.known-clients");
         }
         let unset = ServerTls { cert: PathBuf::new(), key: PathBuf::new(), client_ca: PathBuf::new() };
-        let tls = self.tls("api", unset.into());
-        self.listener("api", tls)
+        let tls = self.tls(ListenerName::Api, unset.into());
+        self.listener(ListenerName::Api, tls)
     }
 
     /// An additional listener, if it has an address. It inherits from `api` whatever its `tls` section leaves out.
-    pub(super) fn extra_listener(&mut self, section: &'static str, api: &Listener) -> Option<Listener> {
+    pub(super) fn extra_listener(&mut self, section: ListenerName, api: &Listener) -> Option<Listener> {
         let listen = format!("{section}.listen");
         let certificate = format!("{section}.tls.client-certificate");
         // The token listener has no such key: it is for callers without a certificate.
@@ -96,7 +135,7 @@ impl Resolver<'_> {
                 self.require(self.is_set(&listen), &certificate, what);
                 ClientAuth::Optional
             }
-            _ if section == "token-door" => ClientAuth::Optional,
+            _ if section == ListenerName::Token => ClientAuth::Optional,
             _ => ClientAuth::Required,
         };
         let tls = self.tls(section, ListenerTls { client_auth, ..api.tls.clone() });
@@ -118,9 +157,9 @@ impl Resolver<'_> {
             ca: self.path("peer.tls.ca").unwrap_or_default(),
         };
         let ClientTls { cert, key, ca } = files.clone();
-        let tls = self.tls_rules("peer", ServerTls { cert, key, client_ca: ca }.into());
+        let tls = self.tls_rules(ListenerName::Peer, ServerTls { cert, key, client_ca: ca }.into());
         let ListenerTls { crls, stale_crl, versions, suites, .. } = tls.clone();
-        let listener = self.listener("peer", tls);
+        let listener = self.listener(ListenerName::Peer, tls);
         if listener.listen.ip().is_unspecified() {
             self.needs("peer.advertise", "peer.listen is an address that no other node can connect to");
         }
@@ -131,13 +170,13 @@ impl Resolver<'_> {
     pub(super) fn metrics(&mut self) -> Option<MetricsConfig> {
         let metrics = MetricsConfig {
             listen: self.address("metrics.listen"),
-            host_allowlist: self.host_allowlist("metrics"),
-            ip_allowlist: self.ip_allowlist("metrics"),
+            host_allowlist: self.host_allowlist(ListenerName::Metrics),
+            ip_allowlist: self.ip_allowlist(ListenerName::Metrics),
         };
         self.switch("metrics.enabled").then_some(metrics)
     }
 
-    fn listener(&mut self, section: &'static str, tls: ListenerTls) -> Listener {
+    fn listener(&mut self, section: ListenerName, tls: ListenerTls) -> Listener {
         let balancers = |entries: &[String]| (!entries.is_empty()).then(|| Balancers::parse(entries)).transpose();
         Listener {
             section,
@@ -149,11 +188,11 @@ impl Resolver<'_> {
         }
     }
 
-    fn host_allowlist(&mut self, section: &str) -> HostAllowlist {
+    fn host_allowlist(&mut self, section: ListenerName) -> HostAllowlist {
         self.checked(&format!("{section}.host-allowlist"), HostAllowlist::parse).unwrap_or_default()
     }
 
-    fn ip_allowlist(&mut self, section: &str) -> IpAllowlist {
+    fn ip_allowlist(&mut self, section: ListenerName) -> IpAllowlist {
         let parse = |entries: &[String]| match entries {
             [] => Err("an empty list lets nobody in; \"*\" is everybody".to_owned()),
             entries => IpAllowlist::parse(entries).map_err(|error| error.to_string()),
@@ -162,7 +201,7 @@ impl Resolver<'_> {
     }
 
     /// Overrides `tls` with the section's settings. The identity is replaced as a whole, and so is the trust.
-    fn tls(&mut self, section: &str, mut tls: ListenerTls) -> ListenerTls {
+    fn tls(&mut self, section: ListenerName, mut tls: ListenerTls) -> ListenerTls {
         let key = |word: &str| format!("{section}.tls.{word}");
         tls.identity = self.identity(section).unwrap_or(tls.identity);
         tls.trust = match (self.path(&key("client-ca")), self.path(&key("known-clients"))) {
@@ -181,7 +220,7 @@ impl Resolver<'_> {
         tls
     }
 
-    fn identity(&mut self, section: &str) -> Option<ServerIdentity> {
+    fn identity(&mut self, section: ListenerName) -> Option<ServerIdentity> {
         let paths = ["cert", "key", "pkcs12", "pkcs12-password-file"].map(|word| format!("{section}.tls.{word}"));
         let [cert, key, pkcs12, password] = &paths;
         match paths.each_ref().map(|path| self.path(path)) {
@@ -207,7 +246,7 @@ impl Resolver<'_> {
     }
 
     /// Overrides revocation lists, versions and suites with what the section sets.
-    fn tls_rules(&mut self, section: &str, mut tls: ListenerTls) -> ListenerTls {
+    fn tls_rules(&mut self, section: ListenerName, mut tls: ListenerTls) -> ListenerTls {
         let key = |word: &str| format!("{section}.tls.{word}");
         tls.crls = self.paths(&key("crl")).unwrap_or(tls.crls);
         if let Some(word) = self.word(&key("stale-crl")) {
@@ -229,7 +268,7 @@ impl Resolver<'_> {
     }
 
     /// Reports listeners that share an address: the second one would not open.
-    pub(super) fn check_addresses(&mut self, open: &[(&str, SocketAddr)]) {
+    pub(super) fn check_addresses(&mut self, open: &[(ListenerName, SocketAddr)]) {
         for (index, (section, listen)) in open.iter().enumerate() {
             if let Some((other, _)) = open[..index].iter().find(|(_, other)| overlap(*listen, *other)) {
                 let what = format!("{listen} is taken by {other}.listen: every listener needs an address of its own");

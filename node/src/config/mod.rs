@@ -26,7 +26,7 @@ pub mod sealer;
 pub mod settings;
 pub mod source;
 #[cfg(test)]
-mod tests;
+pub(crate) mod tests;
 pub mod tree;
 pub mod values;
 mod vault;
@@ -36,7 +36,7 @@ pub use access::{ApiConfig, AuditConfig, KeyManagerConfig};
 pub use archive::{ArchiveConfig, PostgresConfig};
 pub use diagnostics::Diagnostics;
 pub use error::{ConfigError, Origin, Problem};
-pub use listener::{Listener, MetricsConfig, PeerConfig};
+pub use listener::{Listener, ListenerName, MetricsConfig, PeerConfig};
 pub use node::{Config, DiskConfig, ImportConfig, KeysConfig, LogConfig, LogFormat, NetworkConfig, NodeConfig};
 pub use sealer::SealerConfig;
 pub use settings::{FlagValue, Settings};

@@ -4,7 +4,7 @@ use super::access::{ApiConfig, AuditConfig, KeyManagerConfig};
 use super::archive::ArchiveConfig;
 use super::error::Problem;
 use super::keys::NETWORKS;
-use super::listener::{Listener, MetricsConfig, PeerConfig};
+use super::listener::{Listener, ListenerName, MetricsConfig, PeerConfig};
 use super::resolve::Resolver;
 use super::sealer::SealerConfig;
 use super::settings::Settings;
@@ -200,10 +200,10 @@ impl Config {
 
     /// Every address that the node listens on, by section.
     #[must_use]
-    pub fn addresses(&self) -> Vec<(&'static str, SocketAddr)> {
+    pub fn addresses(&self) -> Vec<(ListenerName, SocketAddr)> {
         let mut open: Vec<_> = self.listeners().iter().map(|listener| (listener.section, listener.listen)).collect();
         if let Some(metrics) = &self.metrics {
-            open.insert(2, ("metrics", metrics.listen));
+            open.insert(2, (ListenerName::Metrics, metrics.listen));
         }
         open
     }
@@ -242,8 +242,8 @@ impl Resolver<'_> {
             limits: self.limits(),
             audit: self.audit(&node.data_dir),
             keymanager: self.keymanager(&api.listener),
-            admin: self.extra_listener("admin", &api.listener),
-            token_door: self.extra_listener("token-door", &api.listener),
+            admin: self.extra_listener(ListenerName::Admin, &api.listener),
+            token_door: self.extra_listener(ListenerName::Token, &api.listener),
             preferred_leader: self.switch("raft.preferred-leader"),
             rules_max: NonZeroU32::new(self.number("raft.rules-max")),
             snapshot_every: self.number("raft.snapshot-every"),

@@ -11,7 +11,7 @@ use std::time::Duration;
 const EXAMPLE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/consigner.example.yaml");
 
 /// The minimal configuration.
-pub(super) const MINIMAL: &str = "\
+pub(crate) const MINIMAL: &str = "\
 node: {id: 1, name: node1, data-dir: data}
 cluster: {id: 000102030405060708090a0b0c0d0e0f}
 api:
@@ -30,7 +30,7 @@ fn written(text: &str) -> (tempfile::TempDir, PathBuf) {
     (dir, file)
 }
 
-pub(super) fn loaded(text: &str, environment: &[(&str, &str)], flags: &[FlagValue]) -> Result<Config, ConfigError> {
+pub(crate) fn loaded(text: &str, environment: &[(&str, &str)], flags: &[FlagValue]) -> Result<Config, ConfigError> {
     let (_dir, file) = written(text);
     let environment = environment.iter().map(|(name, value)| ((*name).to_owned(), (*value).to_owned()));
     load(&file, environment, flags).map(|loaded| loaded.config)

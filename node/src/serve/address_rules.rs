@@ -2,7 +2,7 @@
 //!
 //! The rules exist before the cluster does, because the cluster reports its policy while it starts.
 
-use crate::config::Config;
+use crate::config::{Config, ListenerName};
 use consigner_api::{AddressGroup, policy_addresses};
 use consigner_net::AddressRules;
 use consigner_rules::State;
@@ -10,19 +10,19 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// The address rules of all listeners, by name, each with the groups of requests that it serves.
-pub(super) struct ListenerRules(BTreeMap<&'static str, (Arc<AddressRules>, Vec<AddressGroup>)>);
+pub(super) struct ListenerRules(BTreeMap<ListenerName, (Arc<AddressRules>, Vec<AddressGroup>)>);
 
 impl ListenerRules {
     pub(super) fn new(config: &Config) -> Arc<Self> {
         let with_tls = config.listeners().into_iter().map(|listener| (listener.section, &listener.ip_allowlist));
-        let lists = with_tls.chain(config.metrics.iter().map(|metrics| ("metrics", &metrics.ip_allowlist)));
+        let lists = with_tls.chain(config.metrics.iter().map(|metrics| (ListenerName::Metrics, &metrics.ip_allowlist)));
         Arc::new(Self(
             lists.map(|(name, own)| (name, (AddressRules::new(own.clone()), groups(config, name)))).collect(),
         ))
     }
 
-    pub(super) fn of(&self, listener: &str) -> Option<Arc<AddressRules>> {
-        self.0.get(listener).map(|(rules, _)| rules.clone())
+    pub(super) fn of(&self, listener: ListenerName) -> Option<Arc<AddressRules>> {
+        self.0.get(&listener).map(|(rules, _)| rules.clone())
     }
 
     /// Applies the lists of this state's policy; open connections from other addresses are cut. Runs under the lock of the
@@ -35,21 +35,50 @@ impl ListenerRules {
 }
 
 /// An address that may reach one of a listener's groups may connect; its requests are told apart later.
-fn groups(config: &Config, listener: &str) -> Vec<AddressGroup> {
+fn groups(config: &Config, listener: ListenerName) -> Vec<AddressGroup> {
     use AddressGroup::{Admin, KeyManager, Metrics, Sign};
     match listener {
-        "api" => {
+        ListenerName::Api => {
             let has_keymanager = config.keymanager.as_ref().is_some_and(|keymanager| keymanager.listener.is_none());
             let mut groups = vec![Sign];
             groups.extend(has_keymanager.then_some(KeyManager));
             groups.extend(config.admin.is_none().then_some(Admin));
             groups
         }
-        "keymanager" => vec![KeyManager],
-        "admin" => vec![Admin],
-        "token-door" => vec![Sign],
-        "metrics" => vec![Metrics],
+        ListenerName::KeyManager => vec![KeyManager],
+        ListenerName::Admin => vec![Admin],
+        ListenerName::Token => vec![Sign],
+        ListenerName::Metrics => vec![Metrics],
         // No policy narrows the peer listener: the nodes must find each other whatever it says.
-        _ => Vec::new(),
+        ListenerName::Peer => Vec::new(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::tests::{MINIMAL, loaded};
+    use AddressGroup::{Admin, KeyManager, Metrics, Sign};
+
+    fn groups_with(lines: &str) -> Vec<(&'static str, Vec<AddressGroup>)> {
+        let config = loaded(&format!("{MINIMAL}{lines}\n"), &[], &[]).unwrap();
+        ListenerRules::new(&config).0.iter().map(|(name, (_, groups))| (name.as_str(), groups.clone())).collect()
+    }
+
+    #[test]
+    fn the_policy_narrows_every_listener_but_that_of_the_peers() {
+        let shared = [("api", vec![Sign, KeyManager, Admin]), ("peer", vec![]), ("metrics", vec![Metrics])];
+        assert_eq!(groups_with("keymanager: {enabled: true}"), shared);
+        let lines = "keymanager: {enabled: true, listen: 127.0.0.1:9003}\nadmin: {listen: 127.0.0.1:9004}\n\
+                     token-door: {listen: 127.0.0.1:9005}";
+        let separate = [
+            ("api", vec![Sign]),
+            ("keymanager", vec![KeyManager]),
+            ("admin", vec![Admin]),
+            ("token-door", vec![Sign]),
+            ("peer", vec![]),
+            ("metrics", vec![Metrics]),
+        ];
+        assert_eq!(groups_with(lines), separate);
     }
 }

@@ -10,7 +10,7 @@ use super::readiness::Readiness;
 use super::reload::{OnRequest, Reload};
 use super::token::TokenFile;
 use super::{join_token, key_feed, network};
-use crate::config::{ApiConfig, ArchiveConfig, Config, DiskConfig};
+use crate::config::{ApiConfig, ArchiveConfig, Config, DiskConfig, ListenerName};
 use consigner_api::audit::Auditor;
 use consigner_api::{App, ArchiveAccess, ClientPolicy, KeyFloor, KeyManagerPolicy, RateLimit};
 use consigner_keys::{DecryptPool, KeyLoader, Keyring, KeyringOptions};
@@ -25,7 +25,7 @@ use std::sync::Arc;
 impl Parts {
     pub(super) async fn new(config: &Config, secrets: Secrets) -> Result<Self, ServeError> {
         let Secrets { certificates, sealers, token, oauth } = secrets;
-        let listener_tls = certificates.doors;
+        let listener_tls = certificates.listeners;
         let peer_tls = certificates.outgoing;
         for sealer in sealers.iter() {
             tracing::info!(kind = sealer.kind(), master = sealer.master(), "sealer set up");
@@ -170,7 +170,10 @@ pub(super) fn app(
 
 /// Whether administrators have a CA of their own somewhere. A listener without it then has no administrators.
 fn admin_ca_required(config: &Config) -> bool {
-    config.client_listeners().iter().any(|listener| listener.section != "token-door" && listener.tls.admin_ca.is_some())
+    config
+        .client_listeners()
+        .iter()
+        .any(|listener| listener.section != ListenerName::Token && listener.tls.admin_ca.is_some())
 }
 
 /// The key manager API on the API port: where it is enabled and has no listener of its own.

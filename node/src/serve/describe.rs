@@ -1,6 +1,7 @@
 //! What `cluster status` shows of this process beside its part in the cluster: keys, readiness, certificates.
 
 use super::readiness::Readiness;
+use crate::config::ListenerName;
 use consigner_api::describe_custody;
 use consigner_keys::KeyLoader;
 use consigner_net::tls::ExpiryKind;
@@ -12,7 +13,7 @@ use std::sync::Arc;
 pub(super) fn describer(
     key_loader: Arc<KeyLoader>,
     peer_tls: Arc<ReloadableClientTls>,
-    listener_tls: Vec<(&'static str, Arc<ReloadableTls>)>,
+    listener_tls: Vec<(ListenerName, Arc<ReloadableTls>)>,
     readiness: Readiness,
     prefers_to_lead: bool,
 ) -> Describe {
@@ -29,8 +30,9 @@ pub(super) fn describer(
 
 /// The certificate or CA that expires first. Revocation lists are left out: they always expire within days and would
 /// hide it.
-fn first(peer_tls: &ReloadableClientTls, listeners: &[(&str, Arc<ReloadableTls>)]) -> Option<CertificateEnd> {
-    let all = listeners.iter().map(|(name, tls)| (*name, tls.expiries())).chain([("peer", peer_tls.expiries())]);
+fn first(peer_tls: &ReloadableClientTls, listeners: &[(ListenerName, Arc<ReloadableTls>)]) -> Option<CertificateEnd> {
+    let all =
+        listeners.iter().map(|(name, tls)| (*name, tls.expiries())).chain([(ListenerName::Peer, peer_tls.expiries())]);
     let ends = all.flat_map(|(name, ends)| ends.into_iter().map(move |end| (name, end)));
     let (name, first) = ends.filter(|(_, end)| end.what != ExpiryKind::Crl).min_by_key(|(_, end)| end.unix)?;
     Some(CertificateEnd { what: format!("{name} {}", first.what.label()), not_after: first.unix })

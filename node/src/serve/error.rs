@@ -1,5 +1,6 @@
 //! The errors of starting a node, and the callback for fatal errors.
 
+use crate::config::ListenerName;
 use consigner_net::BindError;
 use consigner_storage::AuditError;
 use std::sync::Arc;
@@ -15,7 +16,7 @@ pub enum ServeError {
     Keyring(#[source] std::io::Error),
     /// Cannot happen after the preflight; a listener must never open without its TLS or its address rules.
     #[error("the TLS files or address rules of the {0} listener were not loaded")]
-    NotPrepared(&'static str),
+    NotPrepared(ListenerName),
     /// The data must not be used, or Raft does not start.
     #[error("the node's data: {0}")]
     Open(consigner_base::error::Error),

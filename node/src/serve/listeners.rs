@@ -6,7 +6,7 @@ use super::parts::Parts;
 use super::readiness::Readiness;
 use super::token::TokenFile;
 use super::{assembly, logging, refusals, telemetry};
-use crate::config::{Config, Listener};
+use crate::config::{Config, Listener, ListenerName};
 use consigner_api::{App, KeyManagerListener, KeyManagerProof};
 use consigner_net::tls::ClientAuth;
 use consigner_net::{
@@ -40,7 +40,7 @@ pub(super) struct RunningListener {
 
 impl RunningListener {
     /// A listener that ends before it is told to is fatal: the node would look alive and answer nobody.
-    fn spawn(name: &'static str, socket: HttpListener, service: impl HttpService, on_fatal: &OnFatal) -> Self {
+    fn spawn(name: ListenerName, socket: HttpListener, service: impl HttpService, on_fatal: &OnFatal) -> Self {
         let stop = CancellationToken::new();
         let serving = socket.serve(service, stop.clone());
         let on_fatal = on_fatal.clone();
@@ -88,17 +88,18 @@ pub(super) async fn open_listeners(
     let ready = readiness.for_api(move || key_loader.not_ready());
     let mut metrics = None;
     if let Some(settings) = &config.metrics {
-        let socket = binder.socket("metrics", settings.listen, None, limited_to(METRICS_CONNECTIONS_MAX)).await?;
+        let socket =
+            binder.socket(ListenerName::Metrics, settings.listen, None, limited_to(METRICS_CONNECTIONS_MAX)).await?;
         let scrape = telemetry::before_scrape(app.clone(), ready.clone(), parts.node_audit.clone(), binder.counters);
         let service = prometheus::service(settings.host_allowlist.clone(), logging::dropped, scrape);
-        metrics = Some(RunningListener::spawn("metrics", socket, service, on_fatal));
+        metrics = Some(RunningListener::spawn(ListenerName::Metrics, socket, service, on_fatal));
     }
     let cluster = app.cluster.clone();
     let node_ready = ready.clone();
     let is_ready: IsReady = Arc::new(move || node_ready().is_ok() && cluster.ready().is_ok());
     let routes = consigner_api::router_with_readiness(app.clone(), ready.clone());
     let routes = GracefulClose::new(routes, readiness.clone(), is_ready.clone());
-    let mut clients = vec![RunningListener::spawn("api", api, routes, on_fatal)];
+    let mut clients = vec![RunningListener::spawn(ListenerName::Api, api, routes, on_fatal)];
     if let Some((socket, own)) = keymanager {
         let routes =
             consigner_api::keymanager_router(app.clone(), keymanager_options(config, own, parts.token.as_ref()));
@@ -114,7 +115,7 @@ pub(super) async fn open_listeners(
         clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
     }
     let peers = peers.with_tunnel_acceptor(peer.tunnel_acceptor());
-    let peer = RunningListener::spawn("peer", peer, peers, on_fatal);
+    let peer = RunningListener::spawn(ListenerName::Peer, peer, peers, on_fatal);
     // Needed even without a metrics listener, because samples are recorded anyway.
     tokio::spawn(peer.stop.clone().run_until_cancelled_owned(prometheus::upkeep()));
     Ok(Listeners { clients, peer, metrics })
@@ -150,15 +151,15 @@ impl Binder<'_> {
 
     async fn socket(
         &mut self,
-        name: &'static str,
+        name: ListenerName,
         addr: SocketAddr,
         tls: Option<Arc<ReloadableTls>>,
         limits: ListenerLimits,
     ) -> Result<HttpListener, ServeError> {
         let rules = self.parts.address_rules.of(name).ok_or(ServeError::NotPrepared(name))?;
-        let socket = HttpListener::bind(ListenerOptions { name: name.to_owned(), addr, tls, limits }).await?;
-        self.counters.push((name, socket.counters()));
-        Ok(socket.with_addresses(rules).on_refusal(refusals::to_audit(self.parts.audit.clone(), name)))
+        let socket = HttpListener::bind(ListenerOptions { name: name.to_string(), addr, tls, limits }).await?;
+        self.counters.push((name.as_str(), socket.counters()));
+        Ok(socket.with_addresses(rules).on_refusal(refusals::to_audit(self.parts.audit.clone(), name.as_str())))
     }
 }
 

@@ -120,7 +120,7 @@ impl Node {
         spawn_essential("reads key sources", sources.run(), &background, &on_fatal);
         let Listeners { clients, peer, metrics } = listeners;
         let mut tls: Vec<_> =
-            parts.listener_tls.iter().map(|(name, tls)| ((*name).to_owned(), tls.clone().into())).collect();
+            parts.listener_tls.iter().map(|(name, tls)| (name.to_string(), tls.clone().into())).collect();
         tls.push(("peer-outgoing".to_owned(), parts.peer_tls.clone().into()));
         spawn_essential("watches TLS files", reload.watch(tls).run(background.clone()), &background, &on_fatal);
         if let Some(oauth) = parts.oauth.clone() {

@@ -3,6 +3,7 @@
 use super::address_rules::ListenerRules;
 use super::audit::NodeAudit;
 use super::token::TokenFile;
+use crate::config::ListenerName;
 use consigner_api::audit::Auditor;
 use consigner_keys::{DecryptPool, KeyLoader, Keyring};
 use consigner_net::oauth::TokenVerifier;
@@ -20,7 +21,7 @@ pub(super) struct Parts {
     /// The audit log on disk; `None` if it is disabled.
     pub node_audit: Option<Arc<NodeAudit>>,
     /// The TLS configuration of each listener, by section.
-    pub listener_tls: Vec<(&'static str, Arc<ReloadableTls>)>,
+    pub listener_tls: Vec<(ListenerName, Arc<ReloadableTls>)>,
     /// The identity towards the other nodes.
     pub peer_tls: Arc<ReloadableClientTls>,
     /// The addresses that may reach each listener.

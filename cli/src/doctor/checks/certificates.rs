@@ -5,7 +5,7 @@ use consigner_base::error::one_line;
 use consigner_base::{pem, time};
 use consigner_net::ReloadableTls;
 use consigner_net::tls::{CertificateInfo, Expiry, ExpiryKind, ServerIdentity};
-use consigner_node::config::{Config, Listener};
+use consigner_node::config::{Config, Listener, ListenerName};
 use consigner_node::serve::preflight::{host_of, usage_flaws};
 use std::path::PathBuf;
 
@@ -90,7 +90,7 @@ pub fn files_and_lifetimes(config: &Config) -> (Verdict, Verdict) {
     let mut files = Vec::new();
     let mut lifetimes = Vec::new();
     for listener in config.listeners() {
-        let section = listener.section;
+        let section = listener.section.as_str();
         if listener.tls_files().iter().any(|(_, file)| file.as_os_str().is_empty()) {
             let fix = format!("{section}.tls: a certificate, its key, and the CAs of callers");
             files.push(Verdict::fail(format!("{section}: certificate, key or CA is not named"), fix));
@@ -105,7 +105,7 @@ pub fn files_and_lifetimes(config: &Config) -> (Verdict, Verdict) {
                 );
                 let certificate = loaded.certificate();
                 let fix = "replace the certificate";
-                let unusable = usage_flaws(&certificate, section == "peer");
+                let unusable = usage_flaws(&certificate, listener.section == ListenerName::Peer);
                 files.extend(unusable.iter().map(|flaw| Verdict::fail(format!("{section}: {flaw}"), fix)));
                 files.extend(certificate.flaws.iter().map(|flaw| Verdict::warn(format!("{section}: {flaw}"), fix)));
                 files.push(Verdict::pass(format!("{section}: key and certificate fit, CAs and lists can be used")));

@@ -4,7 +4,7 @@ use crate::doctor::report::Verdict;
 use crate::doctor::setup::NodeSetup;
 use consigner_net::IpAllowlist;
 use consigner_net::tls::{CipherSuites, ClientAuth, TlsVersion};
-use consigner_node::config::{Config, Listener};
+use consigner_node::config::{Config, Listener, ListenerName};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
 /// Whether the list covers all of IPv4 or all of IPv6, as `*` and `/0` do: it then holds both ends of the range.
@@ -16,7 +16,7 @@ pub fn allows_anybody(list: &IpAllowlist) -> bool {
 
 /// Where the node listens, and who may connect.
 pub fn bind(node: &NodeSetup) -> Verdict {
-    let judge = |section: &str, listen: SocketAddr, allowlist: &IpAllowlist| {
+    let judge = |section: ListenerName, listen: SocketAddr, allowlist: &IpAllowlist| {
         let fix = format!("{section}.listen: an internal address; {section}.ip-allowlist: the networks that need it");
         let list = node.settings.texts(&format!("{section}.ip-allowlist")).join(", ");
         match (listen.ip().is_unspecified(), allows_anybody(allowlist)) {
@@ -31,14 +31,15 @@ pub fn bind(node: &NodeSetup) -> Verdict {
         }
     };
     let listeners = node.config.listeners().into_iter().map(|one| judge(one.section, one.listen, &one.ip_allowlist));
-    let metrics = node.config.metrics.iter().map(|metrics| judge("metrics", metrics.listen, &metrics.ip_allowlist));
+    let metrics =
+        node.config.metrics.iter().map(|metrics| judge(ListenerName::Metrics, metrics.listen, &metrics.ip_allowlist));
     Verdict::all(listeners.chain(metrics))
 }
 
 /// Which Host headers are served.
 pub fn hosts(node: &NodeSetup) -> Verdict {
     let listeners = node.config.client_listeners().into_iter().map(|one| (one.section, &one.host_allowlist));
-    let metrics = node.config.metrics.iter().map(|metrics| ("metrics", &metrics.host_allowlist));
+    let metrics = node.config.metrics.iter().map(|metrics| (ListenerName::Metrics, &metrics.host_allowlist));
     Verdict::all(listeners.chain(metrics).map(|(section, allowlist)| {
         let key = format!("{section}.host-allowlist");
         // Only a wildcard matches a host name with a space.
@@ -55,7 +56,7 @@ pub fn hosts(node: &NodeSetup) -> Verdict {
 pub fn mutual_tls(config: &Config) -> Verdict {
     let listeners = config.listeners().into_iter().map(|Listener { section, tls, .. }| match tls.client_auth {
         ClientAuth::Required => Verdict::pass(format!("{section} asks every caller for a certificate")),
-        ClientAuth::Optional if *section == "token-door" => Verdict::warn(
+        ClientAuth::Optional if *section == ListenerName::Token => Verdict::warn(
             format!("{section} is for callers without a certificate: whoever has a copy of a token may sign"),
             "run `consigner connect` beside the client to add a certificate, then remove token-door.listen",
         ),
@@ -82,7 +83,7 @@ pub fn versions(config: &Config) -> Verdict {
         let is_default = tls.suites == CipherSuites::default();
         let suites = if is_default { "all safe suites".to_owned() } else { tls.suites.names().join(", ") };
         match tls.versions.min {
-            TlsVersion::Tls12 if *section == "peer" => {
+            TlsVersion::Tls12 if *section == ListenerName::Peer => {
                 Verdict::warn("peer accepts TLS 1.2, although every node speaks 1.3", "peer.tls.min-version: \"1.3\"")
             }
             TlsVersion::Tls12 => {

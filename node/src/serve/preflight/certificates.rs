@@ -1,7 +1,7 @@
 //! Loads the TLS files of every listener, and warns of certificates that clients or other nodes will refuse.
 
 use super::logged;
-use crate::config::{Config, Diagnostics, Listener};
+use crate::config::{Config, Diagnostics, Listener, ListenerName};
 use consigner_base::error::one_line;
 use consigner_net::tls::{ALPN_API, ALPN_PEER, ExpiryKind, OwnCertificate, ServerIdentity};
 use consigner_net::{ReloadableClientTls, ReloadableTls, TlsError};
@@ -11,7 +11,7 @@ use std::sync::Arc;
 /// The TLS of a node.
 pub(in crate::serve) struct Certificates {
     /// Of every listener that has any, by section.
-    pub doors: Vec<(&'static str, Arc<ReloadableTls>)>,
+    pub listeners: Vec<(ListenerName, Arc<ReloadableTls>)>,
     /// Towards the other nodes.
     pub outgoing: Arc<ReloadableClientTls>,
 }
@@ -24,25 +24,26 @@ impl Certificates {
             let then = "clients that are redirected here cannot connect";
             check_host("api.advertise-url", url, &api.certificate(), then, diagnostics);
         }
-        let mut doors = vec![("api", api.clone())];
+        let mut listeners = vec![(ListenerName::Api, api.clone())];
         for own in config.client_listeners().into_iter().skip(1) {
             // With the API's files it has the API's problems, which are reported once.
             let is_reported = api.is_none() && own.tls_files() == config.api.listener.tls_files();
-            doors.push((own.section, if is_reported { None } else { listener(own, diagnostics) }));
+            listeners.push((own.section, if is_reported { None } else { listener(own, diagnostics) }));
         }
         let (peer, outgoing) = peers(config, diagnostics)?;
-        doors.push(("peer", Some(peer)));
-        let doors = doors.into_iter().map(|(section, tls)| Some((section, tls?))).collect::<Option<Vec<_>>>()?;
-        check_chains(&doors, diagnostics);
-        Some(Self { doors, outgoing })
+        listeners.push((ListenerName::Peer, Some(peer)));
+        let listeners =
+            listeners.into_iter().map(|(section, tls)| Some((section, tls?))).collect::<Option<Vec<_>>>()?;
+        check_chains(&listeners, diagnostics);
+        Some(Self { listeners, outgoing })
     }
 }
 
 fn listener(listener: &Listener, diagnostics: &mut Diagnostics<'_>) -> Option<Arc<ReloadableTls>> {
     let section = listener.section;
     let files = listener.tls_files();
-    let door = loaded(section, &files, diagnostics, || ReloadableTls::load(listener.tls.clone(), ALPN_API))?;
-    let certificate = door.certificate();
+    let tls = loaded(section, &files, diagnostics, || ReloadableTls::load(listener.tls.clone(), ALPN_API))?;
+    let certificate = tls.certificate();
     for flaw in usage_flaws(&certificate, false) {
         diagnostics.warn(&format!("{section}.tls.{}", files.first().map_or("cert", |(word, _)| word)), flaw);
     }
@@ -51,21 +52,21 @@ fn listener(listener: &Listener, diagnostics: &mut Diagnostics<'_>) -> Option<Ar
                     are refused: list a TLS_ECDHE_ECDSA_* suite for an EC key, a TLS_ECDHE_RSA_* suite for an RSA key";
         diagnostics.warn(&format!("{section}.tls.cipher-suites"), what);
     }
-    Some(door)
+    Some(tls)
 }
 
 /// A cluster of one works with any certificate, so whatever the other nodes would refuse is a warning.
 fn peers(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<(Arc<ReloadableTls>, Arc<ReloadableClientTls>)> {
     let peer = &config.peer;
-    let (door, outgoing) = loaded("peer", &peer.listener.tls_files(), diagnostics, || {
-        let door = ReloadableTls::load(peer.listener.tls.clone(), ALPN_PEER)?;
-        Ok((door, ReloadableClientTls::load(peer.outgoing.clone(), ALPN_PEER)?))
+    let (tls, outgoing) = loaded(ListenerName::Peer, &peer.listener.tls_files(), diagnostics, || {
+        let tls = ReloadableTls::load(peer.listener.tls.clone(), ALPN_PEER)?;
+        Ok((tls, ReloadableClientTls::load(peer.outgoing.clone(), ALPN_PEER)?))
     })?;
-    let certificate = door.certificate();
+    let certificate = tls.certificate();
     for flaw in usage_flaws(&certificate, true) {
         diagnostics.warn("peer.tls.cert", flaw);
     }
-    if let Some(why) = door.rejection_of_own_certificate().filter(|_| certificate.may_call) {
+    if let Some(why) = tls.rejection_of_own_certificate().filter(|_| certificate.may_call) {
         let what = format!(
             "nodes that trust {} refuse the certificate of {} ({why}): it must come from a CA in that file, be followed \
              by its intermediate CAs, and with peer.tls.crl be covered and not revoked by their lists",
@@ -83,28 +84,28 @@ fn peers(config: &Config, diagnostics: &mut Diagnostics<'_>) -> Option<(Arc<Relo
         diagnostics.warn("node.name", what);
     }
     check_host("peer.advertise", &config.peer.advertise, &certificate, "other nodes cannot connect", diagnostics);
-    Some((door, outgoing))
+    Some((tls, outgoing))
 }
 
 /// Warns of what is wrong with each listener's chain, by itself and by the CAs and lists of all listeners.
-fn check_chains(doors: &[(&'static str, Arc<ReloadableTls>)], diagnostics: &mut Diagnostics<'_>) {
-    let ends = doors.iter().flat_map(|(_, door)| door.expiries());
+fn check_chains(listeners: &[(ListenerName, Arc<ReloadableTls>)], diagnostics: &mut Diagnostics<'_>) {
+    let ends = listeners.iter().flat_map(|(_, tls)| tls.expiries());
     let authorities: Vec<String> = ends.filter(|end| end.what == ExpiryKind::Ca).map(|end| end.subject).collect();
-    for (position, (section, door)) in doors.iter().enumerate() {
-        let identity = &door.settings().identity;
-        if doors[..position].iter().any(|(_, earlier)| earlier.settings().identity == *identity) {
+    for (position, (section, tls)) in listeners.iter().enumerate() {
+        let identity = &tls.settings().identity;
+        if listeners[..position].iter().any(|(_, earlier)| earlier.settings().identity == *identity) {
             continue;
         }
         let word = if matches!(identity, ServerIdentity::Pem { .. }) { "cert" } else { "pkcs12" };
         let mut warn = |what: String| diagnostics.warn(&format!("{section}.tls.{word}"), what);
-        let certificate = door.certificate();
+        let certificate = tls.certificate();
         let name = &certificate.name;
         certificate.flaws.iter().cloned().for_each(&mut warn);
-        if doors.iter().any(|(_, door)| door.revokes(&certificate)) {
+        if listeners.iter().any(|(_, tls)| tls.revokes(&certificate)) {
             warn(format!("the certificate of {name} is revoked by a list of this node: have a new one issued"));
         }
         // The checks of the peers' certificate say the rest more exactly.
-        if *section == "peer" {
+        if *section == ListenerName::Peer {
             continue;
         }
         if certificate.hosts.is_empty() {
@@ -158,7 +159,7 @@ fn check_host(key: &str, address: &str, certificate: &OwnCertificate, then: &str
 
 /// Loads the files of a section; a refusal names the key of the file at fault.
 fn loaded<T>(
-    section: &str,
+    section: ListenerName,
     files: &[(&'static str, &Path)],
     diagnostics: &mut Diagnostics<'_>,
     load: impl FnOnce() -> Result<T, TlsError>,
