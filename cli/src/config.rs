@@ -1,6 +1,7 @@
 //! `consigner config check`: does what `run` does at startup, short of opening sockets and locking the data directory.
 
-use super::{Exit, from_web3signer, output};
+use crate::exit::{CommandResult, Exit};
+use crate::{from_web3signer, output};
 use clap::{Args, Subcommand};
 use consigner_node::config::web3signer::{self, CommandLine};
 use consigner_node::config::{self, Settings};
@@ -45,13 +46,12 @@ enum ConfigCommand {
 }
 
 /// Runs the command.
-#[must_use]
-pub fn main(args: &ConfigArgs) -> Exit {
+pub fn main(args: &ConfigArgs) -> CommandResult {
     match &args.command {
         ConfigCommand::Check { config, user, strict, json } => {
             let environment: Vec<_> = config::environment().collect();
             let settings = web3signer::gather(Some(config), true, &environment, &[], &CommandLine::default());
-            check(&settings, &user.clone().unwrap_or_else(|| User::of_node(&settings)), *strict, *json)
+            Ok(check(&settings, &user.clone().unwrap_or_else(|| User::of_node(&settings)), *strict, *json))
         }
         ConfigCommand::FromWeb3signer(args) => from_web3signer::main(args),
     }

@@ -1,8 +1,8 @@
 //! `consigner connect`.
 
 use super::access::AccessArgs;
-use super::exit::{CommandError, CommandResult};
-use super::{Exit, fail, output};
+use super::exit::{CommandResult, Exit, usage};
+use super::output;
 use clap::Args;
 use consigner_connect::{self as connect, ConnectError, ConnectOptions, CredentialFiles, KeyManagerOptions, Listen};
 use consigner_devnet::deployment::Deployment;
@@ -135,8 +135,8 @@ fn level(text: &str) -> Result<String, String> {
 }
 
 impl ConnectArgs {
-    fn options(self) -> Result<ConnectOptions, Exit> {
-        let (endpoints, tls) = self.cluster().map_err(|error| error.report())?;
+    fn options(self) -> CommandResult<ConnectOptions> {
+        let (endpoints, tls) = self.cluster()?;
         Ok(ConnectOptions {
             hosts: self.hosts()?,
             key_manager: self.key_manager(&endpoints, &tls)?,
@@ -169,20 +169,19 @@ impl ConnectArgs {
         Ok((endpoints, ClientTls { cert, key, ca }))
     }
 
-    fn key_manager(&self, endpoints: &[String], signing: &ClientTls) -> Result<Option<KeyManagerOptions>, Exit> {
+    fn key_manager(&self, endpoints: &[String], signing: &ClientTls) -> CommandResult<Option<KeyManagerOptions>> {
         let args = &self.keymanager;
         let Some(listen) = args.keymanager_listen.clone() else { return Ok(None) };
         let token = args.keymanager_token_file.clone();
         let mut identity = args.keymanager_cert.clone().zip(args.keymanager_key.clone());
         if identity.is_none() && token.is_none() {
             let Some(dir) = &self.dir else {
-                output::complain(
+                return Err(usage(
                     "--keymanager-listen needs a credential of its own: --keymanager-cert with --keymanager-key, \
                      --keymanager-token-file, or both; the certificate of --cert is for signing only",
-                );
-                return Err(Exit::Usage);
+                ));
             };
-            let deployment = Deployment::read(dir).map_err(|error| CommandError::from(error).report())?;
+            let deployment = Deployment::read(dir)?;
             identity = Some((deployment.admin_cert, deployment.admin_key));
         }
         let ca = args.keymanager_ca.clone().unwrap_or_else(|| signing.ca.clone());
@@ -192,7 +191,7 @@ impl ConnectArgs {
     }
 
     /// The local host names, the listen addresses and `--host-allowlist`; `*` must be the only entry.
-    fn hosts(&self) -> Result<HostAllowlist, Exit> {
+    fn hosts(&self) -> CommandResult<HostAllowlist> {
         let wildcard = matches!(self.host_allowlist.as_slice(), [only] if matches!(only.as_str(), "*" | "all"));
         let mut hosts = self.host_allowlist.clone();
         if !wildcard {
@@ -206,25 +205,19 @@ impl ConnectArgs {
             // The allowlist accepts an IPv6 address without brackets.
             hosts.extend(addresses.map(|addr| addr.ip().to_string()));
         }
-        HostAllowlist::parse(&hosts).map_err(|error| {
-            output::complain(&error.to_string());
-            Exit::Usage
-        })
+        HostAllowlist::parse(&hosts).map_err(usage)
     }
 }
 
 /// Runs the command.
-pub async fn main(args: ConnectArgs) -> Exit {
+pub async fn main(args: ConnectArgs) -> CommandResult {
     logging::start(&LogConfig { level: args.log_level.clone(), format: LogFormat::Text });
     // The process holds the client's private key.
     let hardening = consigner_keys::harden_process();
     if !hardening.complete() {
         tracing::warn!("{hardening}");
     }
-    let options = match args.options() {
-        Ok(options) => options,
-        Err(exit) => return exit,
-    };
+    let options = args.options()?;
     let announce = |sidecar: &connect::Sidecar| {
         let mut text = format!("connect: listening on {}, {} nodes", sidecar.listen, sidecar.node_count());
         text.extend(sidecar.metrics.map(|metrics| format!("\nconnect: metrics on http://{metrics}/metrics")));
@@ -235,14 +228,10 @@ pub async fn main(args: ConnectArgs) -> Exit {
         }
     };
     match connect::until_stopped(options, announce).await {
-        Ok(()) => Exit::Done,
-        Err(error) => report(&error),
+        Ok(()) => Ok(Exit::Done),
+        Err(ConnectError::Usage(why)) => Err(usage(why)),
+        Err(ConnectError::Failed(error)) => Err(error.into()),
     }
-}
-
-fn report(error: &ConnectError) -> Exit {
-    let exit = fail(error);
-    if matches!(error, ConnectError::Usage(_)) { Exit::Usage } else { exit }
 }
 
 #[cfg(test)]

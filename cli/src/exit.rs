@@ -61,9 +61,9 @@ impl Display for CommandError {
 }
 
 impl CommandError {
-    /// Prints the error and returns the exit code.
+    /// Prints the error, which has a line for each problem, and returns the exit code.
     pub fn report(&self) -> Exit {
-        output::complain(&self.message);
+        self.message.lines().for_each(output::complain);
         self.exit
     }
 }

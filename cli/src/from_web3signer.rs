@@ -1,9 +1,10 @@
 //! `consigner config from-web3signer`: converts Web3Signer's configuration into a first node's, and creates the
 //! additional files that it needs.
 
-use super::{Exit, output};
+use crate::exit::{CommandResult, Exit, usage};
+use crate::output;
 use clap::Args;
-use consigner_base::error::one_line;
+use consigner_base::error::Context as _;
 use consigner_keys::LocalSealer;
 use consigner_net::HostAllowlist;
 use consigner_node::certs::{CertificateDir, Names};
@@ -68,44 +69,31 @@ struct Node {
     database: Option<String>,
 }
 
-pub(super) fn main(args: &FromArgs) -> Exit {
-    match convert(args) {
-        Ok(()) => Exit::Done,
-        Err((exit, problems)) => {
-            problems.iter().for_each(|problem| output::complain(problem));
-            exit
-        }
-    }
+fn unwritten(path: &Path) -> impl FnOnce() -> String {
+    move || format!("{} cannot be written", path.display())
 }
 
-type Failure = (Exit, Vec<String>);
-
-fn failed(path: &Path, error: &(dyn std::error::Error + 'static)) -> Failure {
-    (Exit::Failed, vec![format!("{} cannot be written: {}", path.display(), one_line(error))])
-}
-
-fn convert(args: &FromArgs) -> Result<(), Failure> {
+pub(super) fn main(args: &FromArgs) -> CommandResult {
     let environment: Vec<_> = config::environment().collect();
     let converted = web3signer::convert(&args.words, args.from.as_deref(), args.config_file.as_deref(), &environment);
-    let converted = converted.map_err(|problem| (Exit::Usage, vec![problem.to_string()]))?;
+    let converted = converted.map_err(usage)?;
     let dir = args.to.as_deref();
     let file = dir.unwrap_or(Path::new("DIR")).join(CONFIG);
     // The file may be this command's own output, saved earlier.
     let saved = dir.filter(|_| file.exists()).map(|_| config::gather(&file, [], &[]));
     let cluster_id = match saved.as_ref().and_then(|saved| saved.text("cluster.id")) {
         Some(id) => id,
-        None => random_id().map_err(|error| (Exit::Failed, vec![format!("no random bytes: {error}")]))?,
+        None => random_id().context("no random bytes")?,
     };
     let node = Node::new(converted, &cluster_id);
-    let resolved = config::resolve(&node.settings);
-    resolved.map_err(|error| (Exit::Usage, error.0.iter().map(ToString::to_string).collect()))?;
+    config::resolve(&node.settings).map_err(usage)?;
     if saved.as_ref().is_some_and(|saved| tree(saved) != tree(&node.settings)) {
         let what =
             format!("{} is there already and says something else: name another directory in --to", file.display());
-        return Err((Exit::Usage, vec![what]));
+        return Err(usage(what));
     }
     let notes = node.notes(dir);
-    let yaml = serde_saphyr::to_string(&tree(&node.settings)).map_err(|error| failed(&file, &error))?;
+    let yaml = serde_saphyr::to_string(&tree(&node.settings)).with_context(unwritten(&file))?;
     let comments: String = notes.iter().map(|note| format!("# {}\n", note.replace(char::is_control, " "))).collect();
     let text = format!("# Written by `consigner config from-web3signer`.\n{comments}{yaml}");
     if let Some(dir) = dir {
@@ -119,7 +107,7 @@ fn convert(args: &FromArgs) -> Result<(), Failure> {
         let problems = checked.err().into_iter().flat_map(|error| error.0);
         problems.for_each(|problem| output::complain(&format!("before the node starts, mend this: {problem}")));
     }
-    Ok(())
+    Ok(Exit::Done)
 }
 
 fn random_id() -> Result<String, getrandom::Error> {
@@ -289,13 +277,13 @@ impl Node {
 
     /// Creates the missing files, each atomically. The configuration comes last, so that it never exists without the
     /// files that it names.
-    fn make_files(&self, dir: &Path, text: &str) -> Result<(), Failure> {
+    fn make_files(&self, dir: &Path, text: &str) -> CommandResult<()> {
         let master_key = dir.join(MASTER_KEY);
         if !master_key.exists() && std::fs::read_dir(dir.join(DATA)).is_ok_and(|mut files| files.next().is_some()) {
             let what = format!("{} is not empty, and a new master key would not open it", dir.join(DATA).display());
-            return Err((Exit::Usage, vec![format!("{what}: name another directory in --to")]));
+            return Err(usage(format!("{what}: name another directory in --to")));
         }
-        std::fs::create_dir_all(dir).map_err(|error| failed(dir, &error))?;
+        std::fs::create_dir_all(dir).with_context(unwritten(dir))?;
         let certs = dir.join(CERTS);
         if !certs.exists() {
             let making = dir.join(format!("{CERTS}.{}.tmp", std::process::id()));
@@ -304,15 +292,15 @@ impl Node {
             hosts.push(self.api.ip().to_string());
             let names = Names { authority: "Consigner CA", client: CLIENT, admin: ADMIN, hosts: &hosts };
             let made = CertificateDir::new(making.clone()).ensure_named(&names, [NODE].into_iter());
-            made.map_err(|error| failed(&certs, &error))?;
-            std::fs::rename(&making, &certs).map_err(|error| failed(&certs, &error))?;
+            made.with_context(unwritten(&certs))?;
+            std::fs::rename(&making, &certs).with_context(unwritten(&certs))?;
         }
         if !master_key.exists() {
             let making = dir.join(format!("{MASTER_KEY}.{}.tmp", std::process::id()));
-            LocalSealer::create_key_file(&making).map_err(|error| failed(&master_key, &error))?;
+            LocalSealer::create_key_file(&making).with_context(unwritten(&master_key))?;
             // A link never replaces a master key that has appeared meanwhile.
             let placed = std::fs::hard_link(&making, &master_key).and(std::fs::remove_file(&making));
-            placed.and_then(|()| std::fs::File::open(dir)?.sync_all()).map_err(|error| failed(&master_key, &error))?;
+            placed.and_then(|()| std::fs::File::open(dir)?.sync_all()).with_context(unwritten(&master_key))?;
         }
         let endpoint = self.admin;
         let profile = format!(
@@ -320,7 +308,7 @@ impl Node {
         );
         for (file, content) in [(dir.join(PROFILE), profile.as_str()), (dir.join(CONFIG), text)] {
             if !file.exists() {
-                files::replace(&file, content.as_bytes(), files::PUBLIC).map_err(|error| failed(&file, &error))?;
+                files::replace(&file, content.as_bytes(), files::PUBLIC).with_context(unwritten(&file))?;
             }
         }
         Ok(())

@@ -123,7 +123,7 @@ pub fn main() -> ExitCode {
     let _last_lines = FinishLog;
     let cli = Cli::read(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
     let result = match cli.command {
-        Command::Run(args) => Ok(run::main(&args)),
+        Command::Run(args) => run::main(&args),
         Command::Dev(args) => blocking(dev::main(args)),
         Command::Cluster(args) => blocking(cluster::main(args)),
         Command::Keys(args) => blocking(keys::main(*args)),
@@ -131,10 +131,10 @@ pub fn main() -> ExitCode {
         Command::Archive(args) => blocking(archive::main(*args)),
         Command::Audit(args) => blocking(audit::main(args)),
         Command::Policy(args) => blocking(policy::main(*args)),
-        Command::Connect(args) => blocking(connect::main(args).map(Ok)),
+        Command::Connect(args) => blocking(connect::main(args)),
         Command::Bench(args) => blocking(bench::main(args)),
-        Command::Doctor(args) => blocking(doctor::command::main(args).map(Ok)),
-        Command::Config(args) => Ok(config::main(&args)),
+        Command::Doctor(args) => blocking(doctor::command::main(args)),
+        Command::Config(args) => config::main(&args),
     };
     ExitCode::from(result.unwrap_or_else(|error| error.report()) as u8)
 }
@@ -153,10 +153,4 @@ fn blocking(command: impl Future<Output = CommandResult>) -> CommandResult {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     // Boxed: each kind of scheduler would get a copy of every command's code otherwise.
     runtime.block_on(command.boxed_local())
-}
-
-/// Prints the error and returns [`Exit::Failed`].
-pub(crate) fn fail(error: &(dyn std::error::Error + 'static)) -> Exit {
-    output::complain(&consigner_base::error::one_line(error));
-    Exit::Failed
 }

@@ -1,6 +1,7 @@
 //! `consigner run`: from file, environment and flags to a running node.
 
-use super::{Exit, fail, output};
+use crate::exit::{CommandResult, Exit, usage};
+use crate::output;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use consigner_node::config::keys::{KEYS, Key};
@@ -87,17 +88,11 @@ const WEB3SIGNER: &str = "Web3Signer's command line is taken too, with or withou
 With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration leaves open. Options that are
 not listed here are taken with a note or refused with the reason (docs/MIGRATION.md):";
 
-/// Loads a configuration, overridden by environment and flags, for commands that start no node. On failure it prints
-/// every problem and returns [`Exit::Usage`].
-pub fn load(file: &Path, flags: &[FlagValue]) -> Result<Loaded, Exit> {
-    let checked = |mut loaded: Loaded| {
-        loaded.remarks.extend(loaded.config.check_files(file)?);
-        Ok(loaded)
-    };
-    config::load(file, config::environment(), flags).and_then(checked).map_err(|error| {
-        error.0.iter().for_each(|problem| output::complain(&problem.to_string()));
-        Exit::Usage
-    })
+/// Loads a configuration, overridden by the environment, for commands that start no node. Its problems are usage errors.
+pub fn load(file: &Path) -> CommandResult<Loaded> {
+    let mut loaded = config::load(file, config::environment(), &[]).map_err(usage)?;
+    loaded.remarks.extend(loaded.config.check_files(file).map_err(usage)?);
+    Ok(loaded)
 }
 
 /// Logs why the node does not start, in its log format. Supervisors give up on exit code 2, so that code is only for
@@ -117,11 +112,9 @@ fn refuse(settings: &Settings, error: &ConfigError) -> Exit {
 }
 
 /// Runs the command.
-#[must_use]
-pub fn main(args: &RunArgs) -> Exit {
+pub fn main(args: &RunArgs) -> CommandResult {
     if let Some(why) = &args.web3signer.other_command {
-        output::complain(why);
-        return Exit::Usage;
+        return Err(usage(why));
     }
     let settings = {
         let environment: Vec<_> = config::environment().collect();
@@ -130,12 +123,9 @@ pub fn main(args: &RunArgs) -> Exit {
     };
     let user = User::this_process();
     if args.dry_run {
-        return super::config::check(&settings, &user, false, false);
+        return Ok(super::config::check(&settings, &user, false, false));
     }
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().build() {
-        Ok(runtime) => runtime,
-        Err(error) => return fail(&error),
-    };
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     // Installed first, because loaders set gauges.
     consigner_net::prometheus::recorder();
     let loading = async {
@@ -145,7 +135,7 @@ pub fn main(args: &RunArgs) -> Exit {
     };
     let mut prepared = match runtime.block_on(loading.boxed_local()) {
         Ok(prepared) => prepared,
-        Err(error) => return refuse(&settings, &error),
+        Err(error) => return Ok(refuse(&settings, &error)),
     };
     prepared.config.accept_digest = args.accept_digest;
     serve::logging::start(&prepared.config.log);
@@ -162,11 +152,8 @@ pub fn main(args: &RunArgs) -> Exit {
     let ended = runtime.block_on(serve::until_stopped(prepared, args.stop_with_stdin).boxed_local());
     // Blocking tasks (a read of stdin, a pool) must not delay the exit.
     runtime.shutdown_background();
-    match ended {
-        Ok(()) => Exit::Done,
-        Err(error) => {
-            tracing::error!(error = %consigner_base::error::one_line(&error), "the node cannot run");
-            Exit::Failed
-        }
-    }
+    // Reported in the node's log format, not as a command's error.
+    let Err(error) = ended else { return Ok(Exit::Done) };
+    tracing::error!(error = %consigner_base::error::one_line(&error), "the node cannot run");
+    Ok(Exit::Failed)
 }

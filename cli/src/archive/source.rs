@@ -134,8 +134,7 @@ impl DbArgs {
 
     fn configured(&self) -> CommandResult<Option<Config>> {
         let Some(file) = &self.config else { return Ok(None) };
-        let loaded = load(file, &[]).map_err(|_| usage(format!("{} cannot be used", file.display())))?;
-        Ok(Some(loaded.config))
+        Ok(Some(load(file)?.config))
     }
 }
 

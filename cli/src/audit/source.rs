@@ -38,7 +38,7 @@ impl SourceArgs {
             return Ok(vec![Source { dir: if inside.is_dir() { inside } else { dir.clone() }, ..Source::default() }]);
         }
         if let Some(file) = &self.config {
-            let config = load(file, &[]).map_err(|_| usage(format!("{} cannot be used", file.display())))?.config;
+            let config = load(file)?.config;
             let Some(audit) = config.audit else {
                 return Err(usage(format!("{}: audit.enabled is false; this node keeps no audit log", file.display())));
             };

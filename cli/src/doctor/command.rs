@@ -3,9 +3,9 @@
 use crate::access::AccessArgs;
 use crate::doctor::host::Host;
 use crate::doctor::{self, report::DoctorReport};
-use crate::{Exit, output};
+use crate::exit::{CommandResult, Exit, usage};
+use crate::output;
 use clap::Args;
-use consigner_base::error::one_line;
 use consigner_devnet::deployment::Deployment;
 use consigner_node::user::User;
 use std::io::IsTerminal as _;
@@ -38,38 +38,30 @@ Each check is PASS, WARN, FAIL or SKIP (not looked at, with the reason). Nothing
 Exit codes: 0 no FAIL (with --strict: no WARN either), 1 otherwise, 2 usage.";
 
 /// Runs the command.
-pub async fn main(args: DoctorArgs) -> Exit {
-    let report = match examine(&args).await {
-        Ok(report) => report,
-        Err(exit) => return exit,
-    };
+pub async fn main(args: DoctorArgs) -> CommandResult {
+    let report = examine(&args).await?;
     if !args.access.printed_json(&report) {
         output::line(&doctor::render::text(&report, std::io::stdout().is_terminal()));
     }
-    if report.is_good(args.strict) { Exit::Done } else { Exit::Failed }
+    Ok(if report.is_good(args.strict) { Exit::Done } else { Exit::Failed })
 }
 
-async fn examine(args: &DoctorArgs) -> Result<DoctorReport, Exit> {
+async fn examine(args: &DoctorArgs) -> CommandResult<DoctorReport> {
     let host = Host::this();
-    let usage = |error: &(dyn std::error::Error + 'static)| {
-        output::complain(&one_line(error));
-        Exit::Usage
-    };
     if let Some(file) = &args.config {
         let variables: Vec<(String, String)> = consigner_node::config::environment().collect();
-        return doctor::configuration(file, &variables, args.user.clone(), &host).await.map_err(|error| usage(&error));
+        return doctor::configuration(file, &variables, args.user.clone(), &host).await.map_err(usage);
     }
     if !args.access.names_cluster() {
-        output::complain(
+        return Err(usage(
             "say what to examine: --config FILE, --dir DIR, --profile, or --endpoint with --ca, --cert and --key",
-        );
-        return Err(Exit::Usage);
+        ));
     }
-    let client = args.access.admin().map_err(|error| error.report())?;
+    let client = args.access.admin()?;
     match &args.access.dir {
         Some(dir) => {
-            let deployment = Deployment::read(dir).map_err(|error| crate::exit::usage(error).report())?;
-            doctor::directory(dir, &deployment, &client, &host).await.map_err(|error| usage(&error))
+            let deployment = Deployment::read(dir).map_err(usage)?;
+            doctor::directory(dir, &deployment, &client, &host).await.map_err(usage)
         }
         None => Ok(doctor::endpoints(&client).await),
     }

@@ -15,8 +15,9 @@ use std::path::Path;
 /// Without other sources, the archive's latest cluster is used.
 pub(super) async fn read(file: &Path, old: Option<&ClusterIdentity>, new: &ClusterIdentity) -> Result<Records> {
     let shown = file.display();
-    let Ok(loaded) = load(file, &[]) else {
-        bail!("{shown} cannot be used to find the archive; the reason is given above")
+    let loaded = match load(file) {
+        Ok(loaded) => loaded,
+        Err(error) => bail!("{shown} cannot be used to find the archive: {error}"),
     };
     let Some(config) = loaded.config.archive.postgres else {
         bail!("{shown} names no database (archive.postgres.url); segments of old nodes come with --survivor")

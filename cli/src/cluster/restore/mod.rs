@@ -43,10 +43,7 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
     if let Some(dir) = args.accept_digest_of.iter().find(|dir| !args.survivors.contains(dir)) {
         return Err(usage(format!("--accept-digest-of {0}: name it with --survivor {0}, too", dir.display())));
     }
-    let loaded = match load(&args.config, &[]) {
-        Ok(loaded) => loaded,
-        Err(exit) => return Ok(exit),
-    };
+    let loaded = load(&args.config)?;
     for remark in &loaded.remarks {
         output::complain(remark);
     }
