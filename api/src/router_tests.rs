@@ -1,11 +1,11 @@
 //! The admission steps around routes of our own, without a cluster.
 
 use super::*;
-use crate::admission::body::BodyError;
 use crate::admission::middleware::Deadline;
 use crate::audit::Auditor;
 use axum::body::Body;
 use axum::routing::get;
+use consigner_net::BodyError;
 use consigner_net::HostAllowlist;
 use http::header::{ALLOW, CONNECTION, HOST, RETRY_AFTER};
 use http::{HeaderMap, Method, Request, Version};

@@ -13,17 +13,16 @@ use super::surface::{self, AllowedRequest, Refusal, RetryPolicy, ServedApis};
 use super::telemetry;
 use bytes::Bytes;
 use consigner_net::wire::{error_body, error_response};
-use consigner_net::{HostAllowlist, HttpService, LogThrottle, Response};
+use consigner_net::{BodyError, BodyReader, HostAllowlist, HttpService, LogThrottle, Response};
 use http::header::{ACCEPT, ALLOW, CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
-use http_body_util::{BodyExt as _, Full};
+use http_body_util::Full;
 use hyper::body::Incoming;
 use serde_json::Value;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::Semaphore;
 use tokio::time::timeout_at;
-use zeroize::Zeroizing;
 
 /// A node's limit on a body; it would refuse a larger one anyway.
 const BODY_BYTES_MAX: usize = 16 << 20;
@@ -74,12 +73,8 @@ struct Shared {
 enum Denied {
     #[error(transparent)]
     Surface(#[from] Refusal),
-    #[error("the body exceeds the limit of {0} bytes")]
-    TooLarge(usize),
-    #[error("the body did not arrive in time")]
-    Slow,
-    #[error("the body broke off")]
-    Broken,
+    #[error(transparent)]
+    Body(#[from] BodyError),
     #[error("too many requests at one time; try again")]
     Overloaded,
     #[error("no node answered within {deadline:?}: {reasons}; try again")]
@@ -138,10 +133,8 @@ impl Shared {
             return self.manage_keys(allowed, &head.headers, body).await;
         }
         let _admitted = self.admitted.try_acquire().map_err(|_full| Denied::Overloaded)?;
-        announced(&head.headers, BODY_BYTES_MAX)?;
-        let mut whole = Vec::new();
-        let _memory = self.read(body, &mut whole, BODY_BYTES_MAX, deadline).await?;
-        let request = Request { headers: passed_on(&head.headers), allowed, body: whole.into() };
+        let body = self.reader(BODY_BYTES_MAX, deadline, false).read(body).await?;
+        let request = Request { headers: passed_on(&head.headers), allowed, body: body.bytes() };
         // Health checks do not queue behind duties: the client's health check must not fail because it signs a lot.
         let _slot = match request.allowed.retry {
             RetryPolicy::OneRound => None,
@@ -162,41 +155,18 @@ impl Shared {
         body: Incoming,
     ) -> Result<Response, Denied> {
         let key_manager = self.key_manager.as_ref().ok_or(Refusal::NoKeyManager)?;
-        let length = announced(headers, KEY_BODY_BYTES_MAX)?;
         let begun = Instant::now();
         let turn = timeout_at((begun + KEY_BODY_TIME).into(), self.key_calls.acquire()).await;
         let _turn = turn.map_err(|_elapsed| Denied::Overloaded)?;
-        // The body holds passwords, and a buffer that grows leaves copies behind.
-        let mut whole = Zeroizing::new(Vec::with_capacity(length));
-        let _memory = self.read(body, &mut whole, KEY_BODY_BYTES_MAX, begun + KEY_BODY_TIME).await?;
-        let request = Request { headers: passed_on(headers), allowed, body: Bytes::from_owner(whole) };
+        // The body holds passwords.
+        let body = self.reader(KEY_BODY_BYTES_MAX, begun + KEY_BODY_TIME, true).read(body).await?;
+        let request = Request { headers: passed_on(headers), allowed, body: body.bytes() };
         Ok(key_manager.ask(&request, begun + keymanager::DEADLINE).await?)
     }
 
-    /// Reads a body into `whole`, and returns its share of the memory budget.
-    async fn read(
-        &self,
-        mut body: Incoming,
-        whole: &mut Vec<u8>,
-        bytes_max: usize,
-        deadline: Instant,
-    ) -> Result<Option<OwnedSemaphorePermit>, Denied> {
-        let mut memory = None::<OwnedSemaphorePermit>;
-        loop {
-            let frame = timeout_at(deadline.into(), body.frame()).await.map_err(|_elapsed| Denied::Slow)?;
-            let Some(frame) = frame else { return Ok(memory) };
-            let Ok(data) = frame.map_err(|_broken| Denied::Broken)?.into_data() else { continue };
-            if whole.len() + data.len() > bytes_max {
-                return Err(Denied::TooLarge(bytes_max));
-            }
-            let kib = u32::try_from(data.len().div_ceil(1 << 10)).unwrap_or(u32::MAX);
-            let more = self.bodies_kib.clone().try_acquire_many_owned(kib).map_err(|_full| Denied::Overloaded)?;
-            match &mut memory {
-                Some(memory) => memory.merge(more),
-                None => memory = Some(more),
-            }
-            whole.extend_from_slice(&data);
-        }
+    fn reader(&self, bytes_max: usize, deadline: Instant, is_secret: bool) -> BodyReader<'_> {
+        let time_max = deadline.saturating_duration_since(Instant::now());
+        BodyReader { bytes_max, time_max, budget: Some(&self.bodies_kib), is_secret }
     }
 
     /// Logs at most a few lines per second. A wrong path or method is logged at DEBUG only.
@@ -215,17 +185,19 @@ impl Denied {
     const fn status(&self) -> StatusCode {
         match self {
             Self::Surface(refusal) => refusal.status(),
-            Self::TooLarge(_) => StatusCode::PAYLOAD_TOO_LARGE,
-            Self::Slow => StatusCode::REQUEST_TIMEOUT,
-            Self::Broken => StatusCode::BAD_REQUEST,
-            Self::Overloaded | Self::NoAnswer { .. } | Self::KeyManager(_) => StatusCode::SERVICE_UNAVAILABLE,
+            Self::Body(BodyError::TooLarge { .. }) => StatusCode::PAYLOAD_TOO_LARGE,
+            Self::Body(BodyError::Slow(_)) => StatusCode::REQUEST_TIMEOUT,
+            Self::Body(BodyError::Broken(_)) => StatusCode::BAD_REQUEST,
+            Self::Body(BodyError::NoRoom) | Self::Overloaded | Self::NoAnswer { .. } | Self::KeyManager(_) => {
+                StatusCode::SERVICE_UNAVAILABLE
+            }
         }
     }
 
     const fn outcome(&self) -> &'static str {
         match self {
-            Self::Surface(_) | Self::TooLarge(_) | Self::Slow | Self::Broken => "not_passed",
-            Self::Overloaded => "overloaded",
+            Self::Body(BodyError::NoRoom) | Self::Overloaded => "overloaded",
+            Self::Surface(_) | Self::Body(_) => "not_passed",
             Self::NoAnswer { .. } | Self::KeyManager(_) => "no_answer",
         }
     }
@@ -238,20 +210,13 @@ impl Denied {
             Self::Surface(Refusal::Method(allowed)) => {
                 headers.insert(ALLOW, HeaderValue::from_static(allowed));
             }
-            Self::Overloaded | Self::NoAnswer { .. } | Self::KeyManager(_) => {
+            Self::Body(BodyError::NoRoom) | Self::Overloaded | Self::NoAnswer { .. } | Self::KeyManager(_) => {
                 headers.insert(RETRY_AFTER, HeaderValue::from_static("1"));
             }
-            Self::Surface(_) | Self::TooLarge(_) | Self::Slow | Self::Broken => {}
+            Self::Surface(_) | Self::Body(_) => {}
         }
         response
     }
-}
-
-/// The length that a request announces, if it is within the limit; 0 if it announces none.
-fn announced(headers: &HeaderMap, bytes_max: usize) -> Result<usize, Denied> {
-    let length = headers.get(http::header::CONTENT_LENGTH).and_then(|length| length.to_str().ok()?.parse().ok());
-    let length = length.unwrap_or(0);
-    if length > bytes_max { Err(Denied::TooLarge(bytes_max)) } else { Ok(length) }
 }
 
 fn passed_on(headers: &HeaderMap) -> Vec<(HeaderName, HeaderValue)> {

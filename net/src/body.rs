@@ -1,29 +1,191 @@
-//! Reads the body of a response, up to a limit.
+//! Reads bodies within limits on their size, their duration, and the memory that they share.
 
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
-use hyper::body::{Body as _, Incoming};
+use hyper::body::{Body, Incoming};
+use std::fmt;
+use std::ops::Deref;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use zeroize::{Zeroize as _, Zeroizing};
 
-/// `None` if the body is longer than `limit`. Calls `on_data` for each frame.
+/// Why the body of a request could not be read.
+#[derive(Debug, thiserror::Error)]
+pub enum BodyError {
+    /// Longer than allowed; no more of it was kept.
+    #[error("the body exceeds the limit of {bytes_max} bytes")]
+    TooLarge {
+        /// The limit.
+        bytes_max: usize,
+    },
+    /// All bodies together would exceed their memory budget.
+    #[error("too many request bodies are in flight")]
+    NoRoom,
+    /// It did not arrive in time.
+    #[error("the body did not arrive within {} s", .0.as_secs())]
+    Slow(Duration),
+    /// The connection broke off, or the framing is wrong.
+    #[error("the body broke off")]
+    Broken(#[source] Box<dyn std::error::Error + Send + Sync>),
+}
+
+/// A whole body. Its share of the memory budget is given back when it is dropped.
+pub struct BufferedBody {
+    bytes: Bytes,
+    _share: Option<OwnedSemaphorePermit>,
+}
+
+impl Deref for BufferedBody {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+/// Omits the content, which may be secret.
+impl fmt::Debug for BufferedBody {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "BufferedBody({} bytes)", self.len())
+    }
+}
+
+impl BufferedBody {
+    /// The content, shared and not copied.
+    #[must_use]
+    pub fn bytes(&self) -> Bytes {
+        self.bytes.clone()
+    }
+}
+
+/// How the body of a request is read.
+#[derive(Debug, Clone, Copy)]
+pub struct BodyReader<'a> {
+    /// The most bytes.
+    pub bytes_max: usize,
+    /// From its first byte to its last.
+    pub time_max: Duration,
+    /// One permit for each KiB that all bodies may hold together.
+    pub budget: Option<&'a Arc<Semaphore>>,
+    /// Whether the memory is erased afterwards. The copies that TLS and HTTP make on the way here are not.
+    pub is_secret: bool,
+}
+
+impl BodyReader<'_> {
+    /// Reads the whole body. After an error, the rest of it is left unread.
+    pub async fn read<B>(self, body: B) -> Result<BufferedBody, BodyError>
+    where
+        B: Body<Data = Bytes> + Unpin,
+        B::Error: std::error::Error + Send + Sync + 'static,
+    {
+        tokio::time::timeout(self.time_max, self.collect(body)).await.unwrap_or(Err(BodyError::Slow(self.time_max)))
+    }
+
+    async fn collect<B>(self, mut body: B) -> Result<BufferedBody, BodyError>
+    where
+        B: Body<Data = Bytes> + Unpin,
+        B::Error: std::error::Error + Send + Sync + 'static,
+    {
+        let too_large = BodyError::TooLarge { bytes_max: self.bytes_max };
+        // Refused before a byte is read, so `Expect: 100-continue` never continues.
+        let declared = usize::try_from(body.size_hint().lower()).unwrap_or(usize::MAX);
+        if declared > self.bytes_max {
+            return Err(too_large);
+        }
+        let mut buffer =
+            if self.is_secret { Buffer::Secret(Zeroizing::new(Vec::with_capacity(declared))) } else { Buffer::Empty };
+        let mut share = None;
+        while let Some(frame) = body.frame().await {
+            let Ok(data) = frame.map_err(|error| BodyError::Broken(error.into()))?.into_data() else { continue };
+            let total = buffer.len() + data.len();
+            if total > self.bytes_max {
+                return Err(too_large);
+            }
+            self.reserve(&mut share, total)?;
+            buffer.push(data);
+        }
+        Ok(BufferedBody { bytes: buffer.into_bytes(), _share: share })
+    }
+
+    /// Grows a share of the budget until it covers `bytes`.
+    fn reserve(self, share: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> Result<(), BodyError> {
+        let missing = bytes.div_ceil(1024).saturating_sub(share.as_ref().map_or(0, OwnedSemaphorePermit::num_permits));
+        let Some(budget) = self.budget.filter(|_| missing > 0) else { return Ok(()) };
+        let missing = u32::try_from(missing).map_err(|_| BodyError::NoRoom)?;
+        let more = budget.clone().try_acquire_many_owned(missing).map_err(|_| BodyError::NoRoom)?;
+        match share {
+            Some(share) => share.merge(more),
+            None => *share = Some(more),
+        }
+        Ok(())
+    }
+}
+
+/// The body of a response; `None` if it is longer than `limit`. Calls `on_data` for each frame.
 pub(crate) async fn read(mut body: Incoming, limit: usize, on_data: impl Fn()) -> hyper::Result<Option<Bytes>> {
     if body.size_hint().lower() > limit as u64 {
         return Ok(None);
     }
-    let mut first = Bytes::new();
-    let mut rest = Vec::new();
+    let mut buffer = Buffer::Empty;
     while let Some(frame) = body.frame().await {
         let Ok(data) = frame?.into_data() else { continue };
         on_data();
-        if first.len() + rest.len() + data.len() > limit {
+        if buffer.len() + data.len() > limit {
             return Ok(None);
         }
-        // Most answers are one frame, which is handed on without a copy.
-        if first.is_empty() && rest.is_empty() {
-            first = data;
-        } else {
-            rest.extend_from_slice(&std::mem::take(&mut first));
-            rest.extend_from_slice(&data);
+        buffer.push(data);
+    }
+    Ok(Some(buffer.into_bytes()))
+}
+
+/// The frames of a body so far.
+enum Buffer {
+    Empty,
+    /// Most bodies are one frame, which is handed on without a copy.
+    One(Bytes),
+    Joined(Vec<u8>),
+    Secret(Zeroizing<Vec<u8>>),
+}
+
+impl Buffer {
+    fn len(&self) -> usize {
+        match self {
+            Self::Empty => 0,
+            Self::One(bytes) => bytes.len(),
+            Self::Joined(bytes) => bytes.len(),
+            Self::Secret(bytes) => bytes.len(),
         }
     }
-    Ok(Some(if rest.is_empty() { first } else { rest.into() }))
+
+    fn push(&mut self, data: Bytes) {
+        match self {
+            Self::Empty => *self = Self::One(data),
+            Self::One(first) => *self = Self::Joined([&first[..], &data[..]].concat()),
+            Self::Joined(bytes) => bytes.extend_from_slice(&data),
+            Self::Secret(bytes) => {
+                // Grown by hand: a vector that reallocates leaves its old memory unerased.
+                let needed = bytes.len() + data.len();
+                if needed > bytes.capacity() {
+                    let mut larger = Zeroizing::new(Vec::with_capacity(needed.max(2 * bytes.capacity())));
+                    larger.extend_from_slice(bytes);
+                    *bytes = larger;
+                }
+                bytes.extend_from_slice(&data);
+                // A frame that is shared is part of a buffer that its connection still uses.
+                if let Ok(mut own) = data.try_into_mut() {
+                    own.zeroize();
+                }
+            }
+        }
+    }
+
+    fn into_bytes(self) -> Bytes {
+        match self {
+            Self::Empty => Bytes::new(),
+            Self::One(bytes) => bytes,
+            Self::Joined(bytes) => bytes.into(),
+            Self::Secret(bytes) => Bytes::from_owner(bytes),
+        }
+    }
 }

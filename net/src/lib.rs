@@ -8,6 +8,7 @@
 //! | [`channel`] | one HTTP/2 connection to one other node |
 //! | [`client`] | an HTTPS client for the command line, the sidecar and the bench |
 //! | [`oauth`] | verification of access tokens (JWT) |
+//! | [`BodyReader`] | request bodies within limits on size, time and memory |
 //! | [`host`] | the Host header allowlist |
 //! | [`prometheus`], [`wire`] | what nodes and the sidecar both serve: metrics, error bodies |
 //!
@@ -31,6 +32,7 @@ mod throttle;
 pub mod tls;
 pub mod wire;
 
+pub use body::{BodyError, BodyReader, BufferedBody};
 pub use channel::{ChannelError, Detour, PeerChannel, Tunnel, tunnel_behind};
 pub use client::{ClientError, HttpsClient, Response};
 pub use error::Invalid;

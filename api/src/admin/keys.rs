@@ -2,7 +2,7 @@
 //!
 //! The import takes plain secrets that the operator's machine has decrypted, so that scrypt does not slow a signing node.
 
-use crate::admission::{Admin, BodyLimits};
+use crate::admission::{Admin, BodyLimits, read_secret_body};
 use crate::cluster::genesis_root;
 use crate::data_key;
 use crate::error::ApiError;
@@ -10,11 +10,12 @@ use crate::import_request::{ImportRequest, Item, KeyResult, Protection};
 use crate::json::Json;
 use crate::key_import::BATCH;
 use crate::offload::{compute, run_to_completion};
-use crate::secrets::{self, SecretText};
+use crate::secrets;
 use crate::wire::{Data, ImportKeys, KeyEntry, PlainKey};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_keys::SecretKey;
+use consigner_keys::remote::SecretText;
 use consigner_rules::{PublicKey, Root};
 use std::collections::BTreeMap;
 
@@ -51,7 +52,7 @@ const SHAPE: &str = "{\"keys\": [{\"secret\": \"0x..\"}, ..], \"slashing_protect
 
 pub(crate) async fn import(mut admin: Admin, request: Request) -> Result<Json<Data<KeyResult>>, ApiError> {
     admin.take_key_call_permit().await?;
-    let body = secrets::read(request, BodyLimits::SECRET_KEYS).await?;
+    let body = read_secret_body(request, BodyLimits::SECRET_KEYS).await?;
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
     let (items, protection, to_check) = compute(move || parse_import(&body, &root)).await??;
     let data = if to_check.is_empty() {
@@ -96,7 +97,7 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<(Vec<Item>, Prote
         return Err(ApiError::BadRequest(why.to_owned()));
     }
     let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?;
-    let item = |PlainKey { secret: SecretText(text) }| match text.parse::<SecretKey>() {
+    let item = |PlainKey::<SecretText> { secret }| match secret.expose().parse::<SecretKey>() {
         Ok(secret) => Item::Secret(secret.public_key(), secret),
         Err(why) => Item::Unreadable(None, why.to_string()),
     };

@@ -1,5 +1,6 @@
 use super::*;
-use axum::extract::Request;
+use axum::body::Body;
+use bytes::Bytes;
 use futures::stream;
 use std::convert::Infallible;
 
@@ -78,4 +79,18 @@ async fn a_body_that_drips_is_given_up() {
     let dripping = stream::pending::<Result<Bytes, Infallible>>();
     let refused = read(Request::new(Body::from_stream(dripping)), RULES, None).await;
     assert!(matches!(refused, Err(BodyError::Slow(_))), "{refused:?}");
+}
+
+#[tokio::test]
+async fn a_secret_body_in_pieces_is_whole_and_bounded() {
+    let pieces = |count: usize| {
+        let piece = |number: usize| Ok::<_, Infallible>(Bytes::from(vec![b'a' + (number % 26) as u8; 50_000]));
+        Request::new(Body::from_stream(stream::iter((0..count).map(piece).collect::<Vec<_>>())))
+    };
+    let rules = BodyLimits { bytes_max: 500_000, time_max: Duration::from_secs(30) };
+    let whole = read_secret(pieces(10), rules).await.unwrap();
+    assert_eq!((whole.len(), whole[0], whole[499_999]), (500_000, b'a', b'j'));
+    assert!(matches!(read_secret(pieces(11), rules).await, Err(BodyError::TooLarge { .. })));
+    let declared = Request::new(Body::from(vec![0; 500_001]));
+    assert!(matches!(read_secret(declared, rules).await, Err(BodyError::TooLarge { .. })));
 }

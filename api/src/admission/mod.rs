@@ -23,6 +23,6 @@ pub(crate) mod recent;
 pub(crate) mod source_rules;
 
 pub(crate) use admin::{Admin, Audited};
-pub(crate) use body::{BodyLimits, read as read_body};
+pub(crate) use body::{BodyLimits, read as read_body, read_secret as read_secret_body};
 pub(crate) use client::Client;
 pub(crate) use manager::Manager;

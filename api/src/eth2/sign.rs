@@ -6,7 +6,6 @@
 use super::attempt::{SignAttempt, not_admitted};
 use super::identifier;
 use crate::accept::{self, Format};
-use crate::admission::body::BufferedBody;
 use crate::admission::path::OriginalTarget;
 use crate::admission::{BodyLimits, Client, read_body};
 use crate::app::ListenerState;
@@ -18,6 +17,7 @@ use crate::{follow, metrics};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_net::BufferedBody;
 use consigner_raft::{Release, Routing};
 use consigner_rules::message::Priority;
 use consigner_rules::{PublicKey, SignRequest, Signature, State as Agreed};

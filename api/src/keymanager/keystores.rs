@@ -3,7 +3,7 @@
 //! A history that is malformed or for another chain refuses a whole import; a keystore that does not decrypt fails
 //! alone. An import that broke off can be repeated, and skips what is held already.
 
-use crate::admission::{BodyLimits, Manager};
+use crate::admission::{BodyLimits, Manager, read_secret_body};
 use crate::app::App;
 use crate::cluster::genesis_root;
 use crate::error::ApiError;
@@ -11,12 +11,13 @@ use crate::import_request::{ImportRequest, Item, Protection};
 use crate::json::Json;
 use crate::key_delete::{self, Deletion};
 use crate::offload::{compute, run_to_completion};
-use crate::secrets::{self, SecretText};
+use crate::secrets;
 use crate::wire::Data;
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::error::one_line;
 use consigner_keys::keystore::{Keystore, Password};
+use consigner_keys::remote::SecretText;
 use consigner_keys::secret_file::SecretVariant;
 use consigner_rules::{PublicKey, Root};
 use futures::future::join_all;
@@ -69,7 +70,7 @@ pub(crate) async fn delete(Manager(admin): Manager, request: Request) -> Result<
 
 pub(crate) async fn import(Manager(mut admin): Manager, request: Request) -> Result<Json<Value>, ApiError> {
     admin.take_key_call_permit().await?;
-    let body = secrets::read(request, BodyLimits::SECRET_KEYS).await?;
+    let body = read_secret_body(request, BodyLimits::SECRET_KEYS).await?;
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
     let (keystores, protection) = compute(move || parse_import(&body, &root)).await??;
     let request = Arc::new(ImportRequest::begin(admin, protection, "from a keystore").await?);
@@ -152,7 +153,8 @@ async fn decrypt(app: &App, (text, password): Locked) -> Item {
     }
 }
 
-pub(crate) fn parse_keystore(text: &str, SecretText(password): &SecretText) -> Result<(Keystore, Password), String> {
+pub(crate) fn parse_keystore(text: &str, password: &SecretText) -> Result<(Keystore, Password), String> {
+    let password = password.expose();
     if password.len() > PASSWORD_BYTES_MAX {
         return Err(format!("password longer than {PASSWORD_BYTES_MAX} bytes"));
     }
