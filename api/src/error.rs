@@ -2,15 +2,14 @@
 //!
 //! Three kinds never mix: misuse (4xx but 412), refusal (412) and failure (5xx). No error holds a secret.
 
-use crate::admission::host::HostProblem;
 use crate::admission::path::OriginalTarget;
 use crate::audit::line::AuditError;
 use crate::json::Json;
 use axum::response::{IntoResponse, Response};
 use consigner_base::error::one_line;
 use consigner_keys::SignError;
-use consigner_net::BodyError;
 use consigner_net::wire::error_body;
+use consigner_net::{BodyError, HostProblem};
 use consigner_raft::{AuthorizeError, InitialiseError, MembershipError, MembershipRefusal, ProposeError, Unavailable};
 use consigner_rules::command::Rejection;
 use consigner_rules::interchange::InterchangeError;

@@ -4,10 +4,10 @@
 //! Anyone who reaches the plain socket acts with the sidecar's certificate, so this list is a security boundary:
 //! `/admin` must not pass in any spelling. The cluster's policy applies on top of it.
 
-use consigner_net::HostAllowlist;
-use http::header::{HOST, ORIGIN};
+use consigner_net::{HostAllowlist, HostProblem};
+use http::header::ORIGIN;
 use http::request::Parts;
-use http::{HeaderMap, Method, StatusCode, Uri};
+use http::{Method, StatusCode};
 
 /// Every path below this is forwarded; the nodes know which ones exist.
 const SIGNER: &str = "/api/v1/eth2/";
@@ -96,8 +96,13 @@ pub(crate) fn check_request(
     if parts.headers.contains_key(ORIGIN) || parts.headers.contains_key(FETCHED_BY_A_PAGE) {
         return Err(Refusal::WebPage);
     }
-    if let Some(hosts) = hosts.filter(|_| !is_bare_health_check(parts)) {
-        check_host(&parts.headers, &parts.uri, hosts)?;
+    // Guards against DNS rebinding, where a foreign name resolves to loopback in a browser.
+    match hosts.map_or(Ok(()), |hosts| hosts.check(parts)) {
+        Ok(()) => {}
+        // Balancers check health with HTTP/1.0, which has no `Host`. Browsers always send one.
+        Err(HostProblem::Missing) if matches!(parts.uri.path(), "/upcheck" | "/healthcheck") => {}
+        Err(HostProblem::Missing | HostProblem::Several) => return Err(Refusal::NoHost),
+        Err(HostProblem::NotAllowed(_)) => return Err(Refusal::Host),
     }
     let path = normalised(parts.uri.path()).ok_or(Refusal::NoSuchPath)?;
     let (methods, retry) = route(&path, served)?;
@@ -147,24 +152,6 @@ fn normalised(path: &str) -> Option<String> {
         clean.push_str(segment);
     }
     Some(clean)
-}
-
-/// Balancers check health with HTTP/1.0, which has no `Host`. Browsers always send one.
-fn is_bare_health_check(parts: &Parts) -> bool {
-    let names_a_host = parts.headers.contains_key(HOST) || parts.uri.authority().is_some();
-    !names_a_host && matches!(parts.uri.path(), "/upcheck" | "/healthcheck")
-}
-
-/// Guards against DNS rebinding, where a foreign name resolves to loopback in a browser.
-fn check_host(headers: &HeaderMap, uri: &Uri, hosts: &HostAllowlist) -> Result<(), Refusal> {
-    let mut named = headers.get_all(HOST).iter();
-    let header = named.next().map(http::HeaderValue::as_bytes);
-    let authority = uri.authority().map(|authority| authority.as_str().as_bytes());
-    if named.next().is_some() || (header.is_none() && authority.is_none()) {
-        return Err(Refusal::NoHost);
-    }
-    let allowed = |host: &[u8]| std::str::from_utf8(host).is_ok_and(|host| hosts.allows(host));
-    if header.into_iter().chain(authority).all(allowed) { Ok(()) } else { Err(Refusal::Host) }
 }
 
 #[cfg(test)]

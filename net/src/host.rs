@@ -4,9 +4,27 @@
 //! (`--http-host-allowlist`): the port and case are ignored, `*` or `all` alone allows any host, `none` alone allows
 //! nothing.
 
+use crate::error::Invalid;
+use http::header::HOST;
+use http::request::Parts;
 use std::net::IpAddr;
 
-use crate::error::Invalid;
+/// Why a request is turned away for its host.
+#[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
+pub enum HostProblem {
+    /// Neither `Host` nor `:authority`.
+    #[error("the request names no host: send a Host header")]
+    Missing,
+    /// Two `Host` headers (RFC 9112, 3.2: to be answered with 400).
+    #[error("the request has more than one Host header")]
+    Several,
+    /// Not on the list.
+    #[error("host {0:?} is not on the allowlist")]
+    NotAllowed(String),
+}
+
+/// Characters of a foreign host that a log line repeats: DNS names end at 253.
+const HOST_LOGGED_MAX: usize = 260;
 
 /// Which hosts a request may name; `None` is any.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -44,6 +62,28 @@ impl HostAllowlist {
             }
         }
         Ok(Self(Some(hosts)))
+    }
+
+    /// Checks every host that a request names: in `:authority`, in `Host`, or in an absolute request target. Each must be
+    /// allowed, so that no part of the program and no proxy can go by another one.
+    pub fn check(&self, parts: &Parts) -> Result<(), HostProblem> {
+        let mut headers = parts.headers.get_all(HOST).iter();
+        let header = headers.next();
+        if headers.next().is_some() {
+            return Err(HostProblem::Several);
+        }
+        let authority = parts.uri.authority().map(|authority| authority.as_str().as_bytes());
+        let mut named = authority.into_iter().chain(header.map(http::HeaderValue::as_bytes)).peekable();
+        if named.peek().is_none() {
+            return Err(HostProblem::Missing);
+        }
+        for host in named {
+            if !std::str::from_utf8(host).is_ok_and(|host| self.allows(host)) {
+                let text: String = String::from_utf8_lossy(host).chars().take(HOST_LOGGED_MAX).collect();
+                return Err(HostProblem::NotAllowed(text));
+            }
+        }
+        Ok(())
     }
 
     /// Whether a request with this `Host` header or `:authority` may pass. An empty host never does, not even under

@@ -1,4 +1,4 @@
-use super::{HostAllowlist, Invalid};
+use super::*;
 
 fn list(entries: &[&str]) -> HostAllowlist {
     HostAllowlist::parse(entries).unwrap()
@@ -86,4 +86,43 @@ fn an_entry_that_could_never_match_is_refused() {
 
 fn invalid(entry: &str, why: &str) -> Invalid {
     Invalid(format!("\"{entry}\" in a host allowlist {why}"))
+}
+
+fn judged(target: &str, hosts: &[&str]) -> Result<(), HostProblem> {
+    let mut request = http::Request::builder().uri(target);
+    for host in hosts {
+        request = request.header(HOST, *host);
+    }
+    let allowlist = HostAllowlist::parse(&["localhost", "127.0.0.1"]).unwrap();
+    allowlist.check(&request.body(()).unwrap().into_parts().0)
+}
+
+#[test]
+fn every_host_that_is_named_must_be_allowed() {
+    let refused = |host: &str| Err(HostProblem::NotAllowed(host.to_owned()));
+    let cases: &[(&str, &[&str], Result<(), HostProblem>)] = &[
+        ("/upcheck", &["localhost"], Ok(())),
+        ("/upcheck", &["LOCALHOST:9000"], Ok(())),
+        ("/upcheck", &["127.0.0.1:1"], Ok(())),
+        ("/upcheck", &[], Err(HostProblem::Missing)),
+        ("/upcheck", &[""], refused("")),
+        ("/upcheck", &["evil.example"], refused("evil.example")),
+        ("/upcheck", &["localhost", "localhost"], Err(HostProblem::Several)),
+        ("https://localhost:9000/upcheck", &[], Ok(())),
+        ("https://evil.example/upcheck", &[], refused("evil.example")),
+        ("https://localhost/upcheck", &["evil.example"], refused("evil.example")),
+        ("https://evil.example/upcheck", &["localhost"], refused("evil.example")),
+        ("https://user@localhost/upcheck", &[], refused("user@localhost")),
+    ];
+    for (target, hosts, expected) in cases {
+        assert_eq!(judged(target, hosts), *expected, "{target} {hosts:?}");
+    }
+}
+
+#[test]
+fn what_a_log_line_repeats_is_short() {
+    let Err(HostProblem::NotAllowed(host)) = judged("/", &["x".repeat(5000).as_str()]) else {
+        unreachable!("a foreign host passed")
+    };
+    assert_eq!(host.len(), HOST_LOGGED_MAX);
 }

@@ -36,7 +36,7 @@ pub use body::{BodyError, BodyReader, BufferedBody};
 pub use channel::{ChannelError, Detour, PeerChannel, Tunnel, tunnel_behind};
 pub use client::{ClientError, HttpsClient, Response};
 pub use error::Invalid;
-pub use host::HostAllowlist;
+pub use host::{HostAllowlist, HostProblem};
 pub use listener::{
     AddressRules, Balancers, BindError, Counter, HANDSHAKE_GRACE, HealthOnly, HttpListener, HttpService, IpAllowlist,
     ListenerCounters, ListenerLimits, ListenerOptions, OnRefusal, Refusal, RefusalKind, TunnelAcceptor,

@@ -1,6 +1,5 @@
 //! An authenticated caller, and the credentials that it has proved.
 
-use super::host;
 use super::listener::ListenerKind;
 use crate::audit::{Actor, Proof};
 use consigner_net::{Peer, PeerCertificate};
@@ -26,7 +25,7 @@ pub(crate) struct Caller {
 impl Caller {
     /// The caller as the connection and `Host` show it, whatever its `Authorization` header says.
     pub(super) fn without_credentials(listener: ListenerKind, peer: Peer, parts: &Parts) -> Self {
-        Self { peer, hosts: host::named(parts).into(), listener, token: None, claims: None, has_node_token: false }
+        Self { peer, hosts: named_hosts(parts).into(), listener, token: None, claims: None, has_node_token: false }
     }
 
     pub(super) fn certificate(&self) -> Option<&PeerCertificate> {
@@ -87,4 +86,11 @@ impl Caller {
 /// How the audit names a caller that is not authenticated.
 pub(super) fn unauthenticated(parts: &Parts, listener: ListenerKind) -> Actor {
     parts.extensions.get::<Peer>().map_or_else(|| Actor::stranger(None), Actor::peer).at(listener.name())
+}
+
+/// The hosts that a request names, kept for later checks.
+fn named_hosts(parts: &Parts) -> Vec<String> {
+    let authority = parts.uri.authority().map(|authority| authority.as_str().to_owned());
+    let headers = parts.headers.get_all(http::header::HOST).iter();
+    authority.into_iter().chain(headers.map(|host| String::from_utf8_lossy(host.as_bytes()).into_owned())).collect()
 }

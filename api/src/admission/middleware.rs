@@ -4,7 +4,6 @@ use super::authenticate::authenticate;
 use super::authorize::{NO_CREDENTIALS, Requirement, record_refusal};
 use super::caller::{Caller, unauthenticated};
 use super::drain::{DRAINS_MAX, drained};
-use super::host::{self, HostProblem};
 use super::instance;
 use super::listener::ListenerKind;
 use super::path::{OriginalTarget, normalised};
@@ -17,7 +16,7 @@ use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use consigner_net::HealthOnly;
-use consigner_net::{HostAllowlist, Peer};
+use consigner_net::{HostAllowlist, HostProblem, Peer};
 use futures::FutureExt as _;
 use http::header::CONNECTION;
 use http::request::Parts;
@@ -54,13 +53,13 @@ impl Admission {
     }
 
     fn check_host(&self, parts: &Parts) -> Result<(), HostProblem> {
-        match host::check(parts, &self.hosts) {
+        match self.hosts.check(parts) {
             // Balancers check health with HTTP/1.0, which has no Host. The lists are against browsers, which send one.
             Err(HostProblem::Missing) if is_health_check(parts) => return Ok(()),
             checked => checked?,
         }
         let bounds = self.shared.as_ref().map(|shared| shared.bounds.now());
-        bounds.as_ref().and_then(|bounds| bounds.hosts()).map_or(Ok(()), |hosts| host::check(parts, hosts))
+        bounds.as_ref().and_then(|bounds| bounds.hosts()).map_or(Ok(()), |hosts| hosts.check(parts))
     }
 
     /// Checks the host and the source address, and normalises the path.

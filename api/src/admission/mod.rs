@@ -11,7 +11,6 @@ pub(crate) mod caller;
 mod client;
 pub(crate) mod credentials;
 mod drain;
-pub(crate) mod host;
 pub(crate) mod instance;
 pub(crate) mod key_access;
 pub(crate) mod listener;

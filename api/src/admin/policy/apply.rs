@@ -6,7 +6,7 @@ use super::change::{WriteAccess, enforce, record_refusal, write_access};
 use super::warnings::warnings;
 use crate::admin::request::parse;
 use crate::admission::source_rules::SourceRules;
-use crate::admission::{Admin, Audited, BodyLimits, host, read_body};
+use crate::admission::{Admin, Audited, BodyLimits, read_body};
 use crate::app::App;
 use crate::audit;
 use crate::cluster::{COMMIT_DEADLINE, commit_failed};
@@ -93,7 +93,7 @@ fn check_not_locked_out(admin: &Admin, state: &Agreed, parts: &Parts, policy: &P
     if !bounds.addresses(operation).allows(address) {
         return Err(format!("addresses.admin does not include your address, {address}"));
     }
-    bounds.hosts().map_or(Ok(()), |hosts| host::check(parts, hosts).map_err(|why| format!("hosts: {why}")))
+    bounds.hosts().map_or(Ok(()), |hosts| hosts.check(parts).map_err(|why| format!("hosts: {why}")))
 }
 
 /// The version from which the policy holds, and its log index. A policy that changes nothing is not proposed.
