@@ -11,9 +11,11 @@ use crate::remote::vault::{self, Permission, Pins, Session};
 use crate::remote::{CallError, Failure, SecretText, VaultAuth, VaultConfig};
 use consigner_base::error::Error;
 use futures::stream::{self, StreamExt as _};
-use serde::Deserialize;
+use serde::de::{IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde::{Deserialize, Deserializer};
 use serde_json::Value;
 use std::collections::BTreeMap;
+use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 use vaultrs::api::kv1::requests::GetSecretRequest;
@@ -136,14 +138,13 @@ impl Engine<'_> {
     async fn fields(&self, path: &str) -> Result<Option<Fields>, CallError> {
         #[derive(Deserialize)]
         struct Secret {
-            data: BTreeMap<String, Value>,
+            data: Fields,
         }
         let call = Call { name: READ, key: &format!("{}/{path}", self.mount) };
         let request = || ReadSecretRequest { mount: self.mount.to_owned(), path: path.to_owned(), version: None };
         let policy_path = format!("{}/data/{path}", self.mount);
         let secret = self.session.call(call, Permission::Read(&policy_path), request, vault::is_deleted).await?;
-        let text = |(name, value)| (name, if let Value::String(text) = value { Some(text.into()) } else { None });
-        Ok(secret.map(|Secret { data }| Fields(data.into_iter().map(text).collect())))
+        Ok(secret.map(|Secret { data }| data))
     }
 
     async fn read_any(&self, path: String) -> Vec<Candidate> {
@@ -174,14 +175,71 @@ impl Engine<'_> {
     }
 }
 
-/// The fields of a secret, erased when dropped; `None` for a field that is not a string.
-struct Fields(BTreeMap<String, Option<SecretText>>);
+/// The fields of a secret.
+#[derive(Debug, Deserialize)]
+struct Fields(BTreeMap<String, Field>);
+
+/// Text goes into erased memory as it is parsed, so an answer that fails later leaves nothing behind. Other values are
+/// skipped without a copy. An untagged enum would buffer both in plain memory.
+#[derive(Debug)]
+enum Field {
+    Text(SecretText),
+    Other,
+}
+
+impl<'de> Deserialize<'de> for Field {
+    fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        deserializer.deserialize_any(FieldVisitor)
+    }
+}
+
+struct FieldVisitor;
+
+impl<'de> Visitor<'de> for FieldVisitor {
+    type Value = Field;
+
+    fn expecting(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("a JSON value")
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<Field, E> {
+        Ok(Field::Text(text.to_owned().into()))
+    }
+
+    fn visit_unit<E>(self) -> Result<Field, E> {
+        Ok(Field::Other)
+    }
+
+    fn visit_bool<E>(self, _: bool) -> Result<Field, E> {
+        Ok(Field::Other)
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<Field, E> {
+        Ok(Field::Other)
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<Field, E> {
+        Ok(Field::Other)
+    }
+
+    fn visit_f64<E>(self, _: f64) -> Result<Field, E> {
+        Ok(Field::Other)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, items: A) -> Result<Field, A::Error> {
+        IgnoredAny.visit_seq(items).map(|_| Field::Other)
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, entries: A) -> Result<Field, A::Error> {
+        IgnoredAny.visit_map(entries).map(|_| Field::Other)
+    }
+}
 
 impl Fields {
     fn keys(&self, origin: &str, field: &str) -> Vec<Candidate> {
         match self.0.get(field) {
-            Some(Some(text)) => secrets::keys_in(origin, text.expose()),
-            Some(None) => vec![invalid(origin, &format!("the field {field} is not text"))],
+            Some(Field::Text(text)) => secrets::keys_in(origin, text.expose()),
+            Some(Field::Other) => vec![invalid(origin, &format!("the field {field} is not text"))],
             None => vec![invalid(origin, &format!("the secret has no field {field}"))],
         }
     }
@@ -218,4 +276,19 @@ pub(super) async fn fetch(session: &Session, spec: &VaultSecretSpec) -> Vec<Cand
         return vec![invalid(&spec.key_path, "keyPath has not the form /v1/<mount>/data/<path> of KV version 2")];
     };
     Engine { session, mount }.read_field(path, &spec.key_name).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn text_is_parsed_into_erased_memory_and_nothing_else_is_kept() {
+        let answer = r#"{"value": "one\ntwo", "list": ["secret"], "map": {"a": "secret"}, "none": null, "switch": true,
+                         "count": 1, "negative": -1, "fraction": 0.5}"#;
+        let Fields(mut fields) = serde_json::from_str(answer).unwrap();
+        assert!(matches!(fields.remove("value"), Some(Field::Text(text)) if text.expose() == "one\ntwo"));
+        assert_eq!(fields.values().filter(|field| matches!(field, Field::Other)).count(), 7, "{fields:?}");
+        assert!(serde_json::from_str::<Fields>(r#"{"value": "secret", "cut": "#).is_err());
+    }
 }
