@@ -55,6 +55,7 @@ pub use bls::{BadSecret, HashedRoot, SecretKey, verify};
 pub use keyring::{Keyring, KeyringOptions, SignError, SignPriority};
 pub use keystore::{DecryptPool, Keystore, KeystoreError, Password};
 pub use loader::{DataKeyStatus, KeyLoader, KeyLoaderError, KeyLoaderStatus};
+pub use locked::locked_bytes;
 pub use memory::harden_process;
 pub use remote::{AwsKmsConfig, VaultTransitConfig};
 #[cfg(feature = "aws")]

@@ -13,6 +13,13 @@ use zeroize::Zeroizing;
 const SLOTS_PER_CHUNK: usize = 2048;
 const WORDS_PER_SLOT: usize = 4;
 
+/// The memory that a process locks for its validator keys, 32 bytes each, and for `other_secrets`: every data key and
+/// every secret of the local sealer has a chunk of its own.
+#[must_use]
+pub const fn locked_bytes(keys: usize, other_secrets: usize) -> u64 {
+    ((keys.div_ceil(SLOTS_PER_CHUNK) + other_secrets) * size_of::<Chunk64K>()) as u64
+}
+
 type Words = [AtomicU64; WORDS_PER_SLOT];
 type Locker = fn(*const Chunk64K, usize) -> region::Result<LockGuard>;
 
@@ -157,6 +164,22 @@ mod tests {
         let places: HashSet<*const Words> = slots.iter().map(|slot| std::ptr::from_ref(slot.words())).collect();
         assert_eq!(places.len(), slots.len());
         assert_eq!(arena.chunks.lock().unwrap_or_else(PoisonError::into_inner).len(), 3);
+    }
+
+    #[test]
+    fn a_hundred_thousand_keys_lock_about_three_mebibytes() {
+        static LOCKED: AtomicU64 = AtomicU64::new(0);
+        let counting = || {
+            Arena::with_locker(|_, bytes| {
+                LOCKED.fetch_add(bytes as u64, Ordering::Relaxed);
+                Err(region::Error::SystemCall(12))
+            })
+        };
+        let keyring = counting();
+        let _keys: Vec<Slot> = (0..100_000).map(|_| keyring.store(&[7; 32])).collect();
+        let _data_key = counting().store(&[7; 32]);
+        assert_eq!(LOCKED.load(Ordering::Relaxed), locked_bytes(100_000, 1));
+        assert_eq!(locked_bytes(100_000, 1), 3200 << 10);
     }
 
     #[test]

@@ -1,12 +1,11 @@
 //! Checks of the running process, from `/proc/PID`.
 
 use crate::doctor::report::Verdict;
+use consigner_keys::locked_bytes;
 
-/// A node with one key has at least this much locked memory; a node that cannot lock has none.
-const LOCKED_KIB_MIN: u64 = 1;
-
-/// The limit of locked memory that a node should have.
-const MEMLOCK_BYTES: u64 = 64 << 20;
+/// The limit of locked memory that a node should have, 4 MiB: for 100,000 keys, and the data keys and master keys of
+/// several rotations.
+const MEMLOCK_BYTES: u64 = locked_bytes(100_000, 15);
 
 /// Values from `/proc/PID/{limits,status}`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -68,10 +67,20 @@ pub fn core_dumps(process: Process, core_pattern: Option<&str>) -> Verdict {
 pub fn memory_lock(process: Process, holds_keys: bool) -> Verdict {
     let fix = "LimitMEMLOCK=infinity (systemd), ulimit -l unlimited, or CAP_IPC_LOCK";
     let Some(limit) = process.memlock_max else { return Verdict::skip("/proc/PID/limits cannot be read") };
-    match process.locked_kib {
-        Some(locked) if locked >= LOCKED_KIB_MIN => Verdict::pass(format!("{locked} KiB are locked")),
-        Some(_) if holds_keys => Verdict::fail("no memory is locked: keys may be written to swap", fix),
-        _ if limit < MEMLOCK_BYTES => Verdict::warn(format!("only {} KiB may be locked", limit >> 10), fix),
+    let limit_kib = limit >> 10;
+    match process.locked_kib.map(|kib| kib << 10) {
+        Some(0) if holds_keys => Verdict::fail("no memory is locked: keys may be written to swap", fix),
+        // Only a process with CAP_IPC_LOCK gets past its limit.
+        Some(locked) if locked > limit => Verdict::pass(format!("{} KiB are locked", locked >> 10)),
+        Some(locked @ 1..) if locked + locked_bytes(1, 0) > limit => Verdict::warn(
+            format!("the limit of {limit_kib} KiB is used up: further keys are not locked, and may be written to swap"),
+            fix,
+        ),
+        _ if limit < MEMLOCK_BYTES => Verdict::warn(
+            format!("only {limit_kib} KiB may be locked; allow {} KiB for 100,000 keys", MEMLOCK_BYTES >> 10),
+            fix,
+        ),
+        Some(locked @ 1..) => Verdict::pass(format!("{} KiB are locked", locked >> 10)),
         _ => Verdict::pass("enough memory may be locked"),
     }
 }
@@ -124,7 +133,12 @@ Max locked memory         unlimited            8388608              bytes
             (Some(0), Some(128), true, Pass),
             (Some(u64::MAX), Some(0), true, Fail),
             (Some(u64::MAX), Some(0), false, Pass),
-            (Some(8 << 20), None, false, Warn),
+            (Some(4 << 20), None, false, Pass),
+            (Some(3 << 20), None, false, Warn),
+            (Some(8 << 20), Some(3200), true, Pass),
+            (Some(8 << 20), Some(8192), true, Warn),
+            (Some(1 << 20), Some(128), true, Warn),
+            (Some(64 << 10), Some(64), true, Warn),
             (None, None, false, Skip),
         ] {
             let process = Process { memlock_max, locked_kib, ..Process::default() };
