@@ -1,7 +1,7 @@
 //! The configuration of one node: from a YAML file, variables and flags to one checked [`Config`].
 //!
 //! [`Settings`] holds the text and origin of each key of the table [`keys::KEYS`]; [`resolve`] gives the values their
-//! types and reports every problem at once. To add a setting, add a row to `keys/rows.rs` and a field to its section.
+//! types and reports every problem at once. To add a setting, add a row to `keys/rows.rs` and read it into a field.
 
 mod access;
 #[cfg(test)]

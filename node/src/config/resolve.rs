@@ -117,7 +117,7 @@ impl Resolver<'_> {
     }
 
     /// Reports the keys that `applies` picks, which have no effect because `switch` is not set. A value that repeats the
-    /// default passes: the example file lists them all.
+    /// default passes: copies of an earlier example file list them all.
     pub(super) fn unused(&mut self, applies: impl Fn(&str) -> bool, switch: &str, effect: &str) {
         for key in KEYS.iter().filter(|key| applies(key.path)) {
             let differs = self.is_set(key.path) && key.default != Some(&self.settings.texts(key.path).join(","));

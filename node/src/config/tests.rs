@@ -1,7 +1,7 @@
 //! Tests of the configuration: the example file, precedence, and the message for each mistake.
 
 use super::error::Origin;
-use super::keys::{KEYS, Key, find, nearest};
+use super::keys::{Form, KEYS, Key, find, nearest};
 use super::tree::{Tree, Value};
 use super::{Config, ConfigError, FlagValue, LogFormat, load, web3signer};
 use consigner_api::FollowerRequests;
@@ -59,7 +59,7 @@ fn the_example_file_is_a_configuration() {
     assert_eq!(config.node.name, "node1");
     assert_eq!(config.api.follower_requests, FollowerRequests::Auto);
     assert_eq!(config.log.format, LogFormat::Json);
-    assert_eq!(config.raft, consigner_raft::Timing::default(), "the example shows the defaults");
+    assert_eq!(config.raft, consigner_raft::Timing::default(), "tests of raft run with the defaults of the table");
     let beside = Path::new(EXAMPLE).parent().unwrap();
     assert_eq!(
         config.api.listener.tls_files()[0],
@@ -131,6 +131,16 @@ fn variables_and_flags_of_all_keys_are_different() {
         assert_eq!(names.len(), KEYS.len());
     }
     assert_eq!(find("api.tls.client-ca").unwrap().variable(), "CONSIGNER_API_TLS_CLIENT_CA");
+}
+
+/// Fails for a row of the table that nothing reads.
+#[test]
+fn every_number_time_and_switch_refuses_other_text() {
+    let forms = [Form::Id, Form::Count, Form::Bytes, Form::Duration, Form::Switch];
+    for key in KEYS.iter().filter(|key| forms.contains(&key.form)) {
+        let error = loaded(MINIMAL, &[(key.variable().as_str(), "x")], &[]).expect_err(key.path);
+        assert!(error.0.iter().any(|problem| problem.key == key.path), "{}: {error}", key.path);
+    }
 }
 
 #[test]

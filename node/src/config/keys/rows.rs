@@ -69,11 +69,11 @@ pub(super) const TLS_FILES: &[Key] = &[
     optional("tls.pkcs12-password-file", Path, "File whose first line is the password of the PKCS#12 file."),
     optional("tls.client-ca", Path, "CAs that may issue client certificates, PEM."),
     optional("tls.admin-ca", Path, "The only CAs that may issue administrators' certificates, PEM."),
-    optional("tls.known-clients", Path, "File that lists clients by common name and SHA-256 fingerprint."),
+    optional("tls.known-clients", Path, "File with a line `COMMON-NAME SHA-256-FINGERPRINT` for each client."),
 ];
 
 pub(super) const TLS_RULES: &[Key] = &[
-    defaulted("tls.crl", Paths, "", "Certificate revocation lists of the trusted CAs, PEM."),
+    defaulted("tls.crl", Paths, "", "Revocation lists, PEM; if there is any, every trusted CA needs one."),
     defaulted("tls.stale-crl", Word(&["warn", "refuse"]), "warn", "What to do when a revocation list has expired."),
     defaulted("tls.cipher-suites", Texts, "", "IANA names of cipher suites, preferred first; empty: all safe ones."),
 ];
@@ -98,7 +98,7 @@ pub(super) const API: &[Key] = &[
     defaulted("sign-requests-max", Id, "4096", "Most sign requests in flight; further ones get 503 at once."),
     defaulted("connections-max", Id, "1024", "Most open connections."),
     defaulted("idle-timeout", Duration, "100s", "Time after which an idle connection is closed."),
-    defaulted("drain-delay", Duration, "1500ms", "How long a stopping node keeps serving while /ready answers 503."),
+    defaulted("drain-delay", Duration, "1500ms", "How long a stopping node serves while /ready is 503; at most 4s."),
 ];
 
 pub(super) const PEER: &[Key] = &[
@@ -282,7 +282,7 @@ pub(super) const LOG: &[Key] = &[
 ];
 
 pub(super) const RAFT: &[Key] = &[
-    defaulted("heartbeat", Duration, "50ms", "Interval between the leader's heartbeats."),
+    defaulted("heartbeat", Duration, "50ms", "Interval between the leader's heartbeats; at most a fifth of the lease."),
     defaulted("election", Word(&["driver", "builtin"]), "driver", "What starts elections: Consigner or Raft's timers."),
     defaulted("election-min", Duration, "350ms", "Shortest election timeout of Raft's timers."),
     defaulted("election-max", Duration, "400ms", "Longest election timeout of Raft's timers."),
@@ -290,7 +290,7 @@ pub(super) const RAFT: &[Key] = &[
         "lease",
         Duration,
         "750ms",
-        "Silence after which the leader is suspected; a cut-off node signs unslashable messages for this long.",
+        "Silence after which the leader is suspected and a cut-off node stops signing; the same on all nodes.",
     ),
     defaulted("leader-wait", Duration, "2s", "How long a request waits for a leader."),
     defaulted("forward-try", Duration, "150ms", "Timeout of one attempt to forward a request to the leader."),
