@@ -79,7 +79,7 @@ pub(crate) enum ApiError {
 pub(crate) enum Exhausted {
     #[error("too many calls of this identity")]
     Identity,
-    #[error("too many calls through this door")]
+    #[error("too many calls on this listener")]
     Listener,
     #[error("too many failed credentials from this address, and no certificate")]
     FailedCredentials,

@@ -155,7 +155,7 @@ async fn a_bad_file_changes_nothing_is_logged_once_and_raises_a_metric() {
 
     let answers = watching.watcher.reload_now().await;
     assert!(answers[0].result.as_ref().unwrap_err().contains("does not match"), "{answers:?}");
-    assert_eq!((answers[0].door.as_str(), logs::errors("bad-file").len()), ("bad-file", 2), "who asks gets a line");
+    assert_eq!((answers[0].listener.as_str(), logs::errors("bad-file").len()), ("bad-file", 2), "who asks gets a line");
     assert!(reloads("failed", 2));
 
     std::fs::write(&files.key, "nonsense").unwrap();

@@ -49,7 +49,7 @@ pub(super) async fn authenticate(
         Credential::Basic(_) if shared.listener != ListenerKind::Token => {
             // Proxies add such headers, so they are ignored as long as there is no policy.
             if verifier.has_policy() {
-                return refused("Basic credentials are taken on the token door only (token-door.listen)");
+                return refused("Basic credentials are taken on the token listener only (token-door.listen)");
             }
         }
         Credential::Bearer(text) if node_token.is_some_and(|expected| expected.matches(text.as_bytes())) => {
@@ -100,7 +100,7 @@ impl Verifier<'_> {
         let has_policy = self.has_policy();
         match &app.oauth {
             _ if self.shared.listener == ListenerKind::Token => {
-                refused("this door takes tokens of the cluster only (cst_..)")
+                refused("this listener takes tokens of the cluster only (cst_..)")
             }
             Some(_) if !has_policy && !wants_node_token => {
                 app.cluster.ready()?;

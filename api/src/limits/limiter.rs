@@ -35,7 +35,7 @@ pub struct ListenerRates {
     /// `admin.listen`.
     pub admin: Option<RateLimit>,
     /// `token-door.listen`.
-    pub token_door: Option<RateLimit>,
+    pub token_listener: Option<RateLimit>,
 }
 
 impl Default for Limits {
@@ -70,7 +70,7 @@ impl Limiter {
             ListenerKind::Api => limits.per_listener.api,
             ListenerKind::KeyManager { .. } => limits.per_listener.keymanager,
             ListenerKind::Admin { .. } => limits.per_listener.admin,
-            ListenerKind::Token => limits.per_listener.token_door,
+            ListenerKind::Token => limits.per_listener.token_listener,
         };
         Self {
             per_identity: limits.per_identity,

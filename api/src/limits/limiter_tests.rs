@@ -2,8 +2,8 @@ use super::*;
 use consigner_net::PeerCertificate;
 use std::sync::Arc;
 
-fn limiter(limits: &Limits, door: ListenerKind) -> Limiter {
-    Limiter::new(limits, door)
+fn limiter(limits: &Limits, listener: ListenerKind) -> Limiter {
+    Limiter::new(limits, listener)
 }
 
 fn peer(certificate: Option<&str>) -> Peer {
@@ -52,7 +52,7 @@ fn an_identity_has_its_own_rate_else_the_nodes() {
 }
 
 #[test]
-fn a_door_has_one_rate_for_all_and_others_have_theirs() {
+fn a_listener_has_one_rate_for_all_and_others_have_theirs() {
     let rate = Some(RateLimit { burst: 3, per_second: 1 });
     let limits =
         Limits { per_listener: ListenerRates { admin: rate, ..ListenerRates::default() }, ..Limits::default() };

@@ -70,15 +70,15 @@ async fn the_api_port_wants_an_administrators_certificate_and_the_token_on_top()
     assert!(message(&put).contains("Allow"));
 }
 
-fn door(proof: KeyManagerProof) -> KeyManagerListener {
+fn options(proof: KeyManagerProof) -> KeyManagerListener {
     KeyManagerListener { hosts: HostAllowlist::parse(&["keys.example"]).unwrap(), proof, rate: UNHURRIED }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_door_of_its_own_takes_the_token_alone_or_what_the_api_port_takes() {
+async fn a_listener_of_its_own_takes_the_token_alone_or_what_the_api_port_takes() {
     let node = node().await;
     let token = || TokenHash::of(TOKEN).unwrap();
-    let by_token = keymanager_router(node.app.clone(), door(KeyManagerProof::Token(token())));
+    let by_token = keymanager_router(node.app.clone(), options(KeyManagerProof::Token(token())));
     let list = || get(KEYSTORES).header(HOST, "keys.example:9900");
     for (caller, status) in [
         (list().without_certificate().bearer(TOKEN), 200),
@@ -91,7 +91,7 @@ async fn a_door_of_its_own_takes_the_token_alone_or_what_the_api_port_takes() {
         assert_eq!(answer.status, status, "{}", answer.body);
     }
     let by_both = KeyManagerProof::AdminCertificate { token: Some(token()) };
-    let by_both = keymanager_router(node.app.clone(), door(by_both));
+    let by_both = keymanager_router(node.app.clone(), options(by_both));
     for (caller, status) in [
         (list().by("admin").bearer(TOKEN), 200),
         (list().by("admin"), 401),
@@ -115,7 +115,7 @@ async fn who_calls_or_guesses_too_often_waits_and_others_do_not() {
     let node = node().await;
     // Slow enough that no pause of a test machine refills it.
     let rate = RateLimit { burst: 3, per_second: 1 };
-    let own = KeyManagerListener { rate, ..door(KeyManagerProof::Token(TokenHash::of(TOKEN).unwrap())) };
+    let own = KeyManagerListener { rate, ..options(KeyManagerProof::Token(TokenHash::of(TOKEN).unwrap())) };
     let own = keymanager_router(node.app.clone(), own);
     let guess = || get(KEYSTORES).header(HOST, "keys.example").without_certificate().bearer(WRONG);
     let mut refused = None;

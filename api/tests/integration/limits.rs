@@ -81,7 +81,7 @@ async fn an_identity_that_asks_too_often_is_told_when_to_come_again_and_others_a
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_door_limits_all_who_come_through_it() {
+async fn a_listener_limits_all_its_callers_together() {
     let node = node().await;
     let per_listener = ListenerRates { api: Some(slow(60)), ..ListenerRates::default() };
     let router = limited(&node, Limits { per_listener, ..Limits::default() });
@@ -118,14 +118,14 @@ clients:
 }
 
 /// The key manager's own listener, where a token needs no certificate.
-fn token_door(node: &Node, back_off: Option<CredentialBackoff>) -> Router {
+fn token_listener(node: &Node, back_off: Option<CredentialBackoff>) -> Router {
     let app = node.app_with(|app| app.limits.failed_credentials = back_off);
-    let door = KeyManagerListener {
+    let options = KeyManagerListener {
         hosts: HostAllowlist::parse(&["localhost"]).unwrap(),
         proof: KeyManagerProof::Token(TokenHash::of(TOKEN).unwrap()),
         rate: UNHURRIED,
     };
-    keymanager_router(app, door)
+    keymanager_router(app, options)
 }
 
 async fn by_token(router: &Router, token: &str) -> Answer {
@@ -136,7 +136,7 @@ async fn by_token(router: &Router, token: &str) -> Answer {
 async fn failed_credentials_delay_an_address_and_never_a_certificate() {
     let node = node().await;
     let hour = Duration::from_secs(3600);
-    let router = token_door(&node, Some(CredentialBackoff { free: 3, first: hour, longest: hour }));
+    let router = token_listener(&node, Some(CredentialBackoff { free: 3, first: hour, longest: hour }));
     for _ in 0..20 {
         let nothing = get(KEYSTORES).without_certificate().through(&router).await;
         assert_eq!(nothing.status, 401, "to show nothing is no failed credential");
@@ -161,14 +161,14 @@ async fn failed_credentials_delay_an_address_and_never_a_certificate() {
 async fn an_address_is_heard_again_after_its_wait() {
     let node = node().await;
     let short = Duration::from_millis(50);
-    let router = token_door(&node, Some(CredentialBackoff { free: 0, first: short, longest: short }));
+    let router = token_listener(&node, Some(CredentialBackoff { free: 0, first: short, longest: short }));
     assert_eq!(by_token(&router, WRONG).await.status, 401);
     let deadline = Instant::now() + LONG;
     while by_token(&router, TOKEN).await.status != 200 {
         assert!(Instant::now() < deadline, "never heard again");
         tokio::time::sleep(short).await;
     }
-    let without = token_door(&node, None);
+    let without = token_listener(&node, None);
     for _ in 0..100 {
         assert_eq!(by_token(&without, WRONG).await.status, 401);
     }

@@ -27,9 +27,9 @@ async fn open(node: &Node) -> String {
         tls: Some(node.site.pki.server("node1", ALPN_API)),
         limits: ListenerLimits::default(),
     };
-    let door = HttpListener::bind(config).await.unwrap();
-    let url = format!("https://{}", door.local_addr());
-    tokio::spawn(door.serve(node.router.clone(), CancellationToken::new()));
+    let listener = HttpListener::bind(config).await.unwrap();
+    let url = format!("https://{}", listener.local_addr());
+    tokio::spawn(listener.serve(node.router.clone(), CancellationToken::new()));
     url
 }
 
@@ -138,7 +138,7 @@ async fn status_by_token(node: &Node, url: &str, token: Option<&str>) -> Option<
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_token_alone_opens_the_key_managers_own_door_and_no_other() {
+async fn a_token_alone_opens_the_key_managers_own_listener_and_no_other() {
     let node = Node::with_keys(Network::by_name("mainnet").unwrap(), ROOT, &[interop_secret(0)]).await;
     let files = node.site.pki.server_files("node1");
     let config = ListenerOptions {
@@ -153,14 +153,14 @@ async fn a_token_alone_opens_the_key_managers_own_door_and_no_other() {
         ),
         limits: ListenerLimits::default(),
     };
-    let door = HttpListener::bind(config).await.unwrap();
-    let url = format!("https://{}{KEYSTORES}", door.local_addr());
+    let listener = HttpListener::bind(config).await.unwrap();
+    let url = format!("https://{}{KEYSTORES}", listener.local_addr());
     let policy = KeyManagerListener {
         hosts: HostAllowlist::parse(&["127.0.0.1"]).unwrap(),
         proof: KeyManagerProof::Token(TokenHash::of(TOKEN).unwrap()),
         rate: RateLimit::default(),
     };
-    tokio::spawn(door.serve(keymanager_router(node.app.clone(), policy), CancellationToken::new()));
+    tokio::spawn(listener.serve(keymanager_router(node.app.clone(), policy), CancellationToken::new()));
     for (token, status) in [(Some(TOKEN), "200"), (Some(&TOKEN[1..]), "401"), (None, "401")] {
         if let Some(seen) = status_by_token(&node, &url, token).await {
             assert_eq!(seen, status, "{token:?}");

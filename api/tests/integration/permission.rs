@@ -65,7 +65,7 @@ fn basic(user: &str, token: &str) -> String {
 }
 
 /// All listeners of one node.
-struct Doors {
+struct Routers {
     api: Router,
     keymanager_by_token: Router,
     keymanager_by_policy: Router,
@@ -74,7 +74,7 @@ struct Doors {
     tokens: Router,
 }
 
-impl Doors {
+impl Routers {
     fn of(node: &Node, issuer: &Issuer) -> Self {
         let app = node.app_with(|app| {
             enabled(app);
@@ -96,7 +96,7 @@ impl Doors {
 }
 
 struct Row<'a> {
-    door: &'a Router,
+    routes: &'a Router,
     who: &'static str,
     ask: Ask,
     status: u16,
@@ -105,8 +105,8 @@ struct Row<'a> {
 }
 
 async fn check(rows: Vec<Row<'_>>) {
-    for (number, Row { door, who, ask, status, says }) in rows.into_iter().enumerate() {
-        let answer = ask.through(door).await;
+    for (number, Row { routes, who, ask, status, says }) in rows.into_iter().enumerate() {
+        let answer = ask.through(routes).await;
         assert_eq!(answer.status, status, "row {number} ({who}): {}", answer.body);
         assert!(answer.body.contains(says), "row {number} ({who}): {says:?} is not in {}", answer.body);
     }
@@ -114,15 +114,15 @@ async fn check(rows: Vec<Row<'_>>) {
 
 #[tokio::test(flavor = "multi_thread")]
 #[allow(clippy::too_many_lines, reason = "one table, a line for each row")]
-async fn the_table_of_doors_and_callers_under_a_policy() {
+async fn the_table_of_listeners_and_callers_under_a_policy() {
     let (node, issuer) = (node().await, Issuer::new());
-    let doors = Doors::of(&node, &issuer);
+    let routers = Routers::of(&node, &issuer);
     node.applied(&the_policy()).await;
     let (_, signs) = node.token("vc-token", &["validator"]).await;
     let (_, operates) = node.token("ops-token", &["operator"]).await;
     let (gone, revoked) = node.token("gone", &["operator"]).await;
     node.revoke(&gone).await;
-    let Doors { api, keymanager_by_token, keymanager_by_policy, admin, admin_optional, tokens } = &doors;
+    let Routers { api, keymanager_by_token, keymanager_by_policy, admin, admin_optional, tokens } = &routers;
     let jwt = issuer.token(|_| {});
     let foreign = issuer.token(|claims| claims["aud"] = json!("another"));
     let expired = issuer.token(|claims| claims["exp"] = json!(1_000_000_000));
@@ -131,7 +131,7 @@ async fn the_table_of_doors_and_callers_under_a_policy() {
     let other = if jwt.ends_with('A') { 'Q' } else { 'A' };
     let forged = format!("{}{other}", jwt.split_at(jwt.len() - 1).0);
     let (vote, exit) = (attestation(EPOCH, EPOCH + 1, 1), voluntary_exit());
-    let row = |door, who, ask, status, says| Row { door, who, ask, status, says };
+    let row = |routes, who, ask, status, says| Row { routes, who, ask, status, says };
     let bare = |ask: Ask| ask.without_certificate();
     let status = || get("/admin/v1/cluster/status");
     let show = || get("/admin/v1/policy");
@@ -167,7 +167,7 @@ async fn the_table_of_doors_and_callers_under_a_policy() {
         row(api, "another audience", show().by("stranger").bearer(&foreign), 401, "another audience"),
         row(api, "expired", show().by("stranger").bearer(&expired), 401, "expired"),
         row(api, "forged", show().by("stranger").bearer(&forged), 401, "access token"),
-        row(api, "Basic", sign(0, &vote).by("client").header(AUTHORIZATION, &basic("", &signs)), 401, "token door"),
+        row(api, "Basic", sign(0, &vote).by("client").header(AUTHORIZATION, &basic("", &signs)), 401, "token listener"),
         // The key manager's own listeners.
         row(keymanager_by_token, "the token file", bare(get(KEYSTORES)).bearer(TOKEN), 401, "policy token create"),
         row(keymanager_by_token, "the token file and a right", get(KEYSTORES).by("admin").bearer(TOKEN), 200, "data"),
@@ -187,7 +187,7 @@ async fn the_table_of_doors_and_callers_under_a_policy() {
             "by \\\"https://idp",
         ),
         row(keymanager_by_policy, "nothing", bare(get(KEYSTORES)), 401, "is required"),
-        row(keymanager_by_policy, "the token file of another door", bare(get(KEYSTORES)).bearer(TOKEN), 401, "JWT"),
+        row(keymanager_by_policy, "the token file of another listener", bare(get(KEYSTORES)).bearer(TOKEN), 401, "JWT"),
         // The administrators' own listeners.
         row(admin, "the operator", status().by("admin"), 200, "nodes"),
         row(admin, "a JWT without a certificate", bare(show()).bearer(&jwt), 403, "certificate is required"),
@@ -223,12 +223,12 @@ async fn the_table_of_doors_and_callers_under_a_policy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn without_a_policy_names_decide_and_tokens_count_for_nothing() {
     let (node, issuer) = (node().await, Issuer::new());
-    let doors = Doors::of(&node, &issuer);
-    let Doors { api, keymanager_by_policy, admin_optional, tokens, .. } = &doors;
+    let routers = Routers::of(&node, &issuer);
+    let Routers { api, keymanager_by_policy, admin_optional, tokens, .. } = &routers;
     let vote = attestation(EPOCH, EPOCH + 1, 1);
     let token = format!("cst_{}_{}", "0".repeat(16), "0".repeat(64));
     let jwt = issuer.token(|_| {});
-    let row = |door, who, ask, status, says| Row { door, who, ask, status, says };
+    let row = |routes, who, ask, status, says| Row { routes, who, ask, status, says };
     check(vec![
         row(api, "a client", sign(0, &vote).by("client"), 200, "0x"),
         row(api, "an administrator", sign(1, &vote).by("admin"), 200, "0x"),
@@ -262,15 +262,15 @@ async fn without_a_policy_names_decide_and_tokens_count_for_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hostile_authorization_headers_are_turned_away_at_every_door() {
+async fn hostile_authorization_headers_are_turned_away_at_every_listener() {
     let (node, issuer) = (node().await, Issuer::new());
-    let doors = Doors::of(&node, &issuer);
+    let routers = Routers::of(&node, &issuer);
     for is_applied in [false, true] {
         if is_applied {
             node.applied(&the_policy()).await;
         }
-        let Doors { api, keymanager_by_token, admin_optional, tokens, .. } = &doors;
-        for (door, path) in [
+        let Routers { api, keymanager_by_token, admin_optional, tokens, .. } = &routers;
+        for (routes, path) in [
             (api, "/api/v1/eth2/publicKeys"),
             (api, "/admin/v1/keys"),
             (keymanager_by_token, KEYSTORES),
@@ -278,10 +278,10 @@ async fn hostile_authorization_headers_are_turned_away_at_every_door() {
             (tokens, "/api/v1/eth2/publicKeys"),
         ] {
             let twice = get(path).by("admin").bearer("one").bearer("two");
-            assert_eq!(twice.through(door).await.status, 400, "{path}");
+            assert_eq!(twice.through(routes).await.status, 400, "{path}");
             let long = [b"Bearer ".as_slice(), &vec![b'a'; 1 << 20]].concat();
             for value in [b"Bearer \xff\xfe".as_slice(), b"\x80", &long, b"Bearer", b"Digest a=b", b"Basic ===", b""] {
-                let answer = get(path).by("admin").raw_header(AUTHORIZATION, value).through(door).await;
+                let answer = get(path).by("admin").raw_header(AUTHORIZATION, value).through(routes).await;
                 let is_empty_bearer = value == b"Bearer";
                 let legacy = !is_applied && is_empty_bearer && answer.status == 200;
                 assert!([400, 401].contains(&answer.status) || legacy, "{path} {is_applied}: {}", answer.body);
@@ -303,7 +303,7 @@ async fn this_nodes_own_lists_only_take_away() {
     let (_, signs) = node.token("vc-token", &["validator"]).await;
     let named_tokens = token_router(named.clone(), hosts(), Arc::new(|| Ok(())));
     let named = router(named);
-    let row = |door, who, ask, status, says| Row { door, who, ask, status, says };
+    let row = |routes, who, ask, status, says| Row { routes, who, ask, status, says };
     check(vec![
         row(&named, "not named here", sign(0, &vote).by("client"), 403, "api.clients of this node"),
         row(&named, "named, not in the policy", sign(0, &vote).by("other"), 403, "no client of the policy matches"),
@@ -341,9 +341,9 @@ async fn this_nodes_own_lists_only_take_away() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn hosts_and_addresses_of_the_policy_narrow_every_door() {
+async fn hosts_and_addresses_of_the_policy_narrow_every_listener() {
     let (node, issuer) = (node().await, Issuer::new());
-    let doors = Doors::of(&node, &issuer);
+    let routers = Routers::of(&node, &issuer);
     let narrow = the_policy().replacen(
         "roles:",
         "hosts: [localhost]\naddresses: {sign: [10.0.0.0/8], admin: [127.0.0.1], keymanager: [192.0.2.7]}\nroles:",
@@ -351,10 +351,10 @@ async fn hosts_and_addresses_of_the_policy_narrow_every_door() {
     );
     let vote = attestation(EPOCH, EPOCH + 1, 1);
     let by_name = || get("/upcheck").header(HOST, "127.0.0.1:9000");
-    assert_eq!(by_name().through(&doors.api).await.status, 200, "the node's own list has it");
+    assert_eq!(by_name().through(&routers.api).await.status, 200, "the node's own list has it");
     node.applied(&narrow).await;
-    let row = |door, who, ask, status, says| Row { door, who, ask, status, says };
-    let api = &doors.api;
+    let row = |routes, who, ask, status, says| Row { routes, who, ask, status, says };
+    let api = &routers.api;
     check(vec![
         row(api, "a host of the node alone", by_name(), 403, "Host not authorized."),
         row(api, "inside", sign(0, &vote).by("client").from("10.1.2.3"), 200, "0x"),
@@ -364,7 +364,7 @@ async fn hosts_and_addresses_of_the_policy_narrow_every_door() {
         row(api, "its group", get("/admin/v1/keys").by("admin"), 200, "data"),
         row(api, "its group", get(KEYSTORES).by("admin").from("192.0.2.7"), 200, "data"),
         row(api, "health has no group", get("/upcheck").from("198.51.100.1"), 200, "OK"),
-        row(&doors.keymanager_by_token, "its group", get(KEYSTORES).bearer(TOKEN).from("10.1.2.3"), 403, "address"),
+        row(&routers.keymanager_by_token, "its group", get(KEYSTORES).bearer(TOKEN).from("10.1.2.3"), 403, "address"),
     ])
     .await;
 }

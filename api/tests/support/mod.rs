@@ -67,7 +67,7 @@ pub struct Node {
     pub router: axum::Router,
     pub member: Member,
     pub site: Arc<Site>,
-    _peer_door: DropGuard,
+    _peer_listener: DropGuard,
 }
 
 /// A complete response.
@@ -238,10 +238,10 @@ impl Site {
             tls: Some(self.pki.server(&name, ALPN_PEER)),
             limits: ListenerLimits::peer(),
         };
-        let door = HttpListener::bind(config).await.unwrap();
+        let listener = HttpListener::bind(config).await.unwrap();
         let api_url = format!("https://127.0.0.1:{}", 9000 + 10 * (id - 1));
         let member =
-            Member { name: name.clone(), peer_addr: door.local_addr().to_string(), api_url, ..Member::default() };
+            Member { name: name.clone(), peer_addr: listener.local_addr().to_string(), api_url, ..Member::default() };
         let keyring = Arc::new(Keyring::new(&KeyringOptions::default()).unwrap());
         let key_loader = KeyLoader::new(keyring.clone(), self.sealers.clone(), CLUSTER_ID);
         let stop = CancellationToken::new();
@@ -273,9 +273,9 @@ impl Site {
             on_fatal: Arc::new(|why| panic!("the node must stop: {why}")),
         };
         let (cluster, peers) = Cluster::open(options).await.unwrap();
-        tokio::spawn(door.serve(peers, stop.clone()));
+        tokio::spawn(listener.serve(peers, stop.clone()));
         let app = Arc::new(self.app(cluster, key_loader));
-        Node { router: router(app.clone()), app, member, site: self.clone(), _peer_door: stop.drop_guard() }
+        Node { router: router(app.clone()), app, member, site: self.clone(), _peer_listener: stop.drop_guard() }
     }
 
     fn app(&self, cluster: Cluster, key_loader: Arc<KeyLoader>) -> App {

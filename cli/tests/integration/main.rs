@@ -22,7 +22,7 @@ mod doctor;
 mod history;
 mod key_floor;
 mod keys;
-mod perimeter_config;
+mod network_security;
 mod policy;
 mod released;
 mod restore;

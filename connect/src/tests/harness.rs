@@ -78,15 +78,15 @@ impl FakeNode {
             key: world.certs.key("node1"),
             client_ca: world.certs.cert("ca"),
         };
-        let door = HttpListener::bind(ListenerOptions {
+        let listener = HttpListener::bind(ListenerOptions {
             name: "fake".to_owned(),
             addr: "127.0.0.1:0".parse().unwrap(),
             tls: Some(ReloadableTls::load(tls, ALPN_API).unwrap()),
             limits: ListenerLimits { drain_timeout: Duration::ZERO, ..ListenerLimits::default() },
         });
-        let door = door.await.unwrap();
+        let listener = listener.await.unwrap();
         let node = Self {
-            url: format!("https://{}", door.local_addr()),
+            url: format!("https://{}", listener.local_addr()),
             manner: Arc::new(Mutex::new(manner)),
             seen: Arc::default(),
             arrived: Arc::default(),
@@ -105,7 +105,7 @@ impl FakeNode {
                 Ok::<_, Infallible>(answer)
             }
         });
-        tokio::spawn(door.serve(service, node.stop.clone()));
+        tokio::spawn(listener.serve(service, node.stop.clone()));
         node
     }
 

@@ -39,7 +39,7 @@ impl<S: TlsSettings> From<Arc<Reloadable<S>>> for TlsHandle {
 #[derive(Debug)]
 pub struct TlsReload {
     /// The name that the handle was given.
-    pub door: String,
+    pub listener: String,
     /// The error with its causes; the old files then stay in use.
     pub result: Result<(), String>,
 }
@@ -100,7 +100,7 @@ impl TlsWatcher {
         let Watched { name, tls, error, .. } = watched;
         let is_retry = !is_forced && !tls.files.has_changed();
         tls.files.reading();
-        let reload = TlsReload { door: name.clone(), result: (tls.reload)().map_err(|error| one_line(&error)) };
+        let reload = TlsReload { listener: name.clone(), result: (tls.reload)().map_err(|error| one_line(&error)) };
         let outcome = if reload.result.is_ok() { "reloaded" } else { "failed" };
         metrics::counter!("consigner_tls_reloads_total", "door" => name.clone(), "outcome" => outcome).increment(1);
         record_failure(name, reload.result.is_err());

@@ -158,7 +158,7 @@ impl Resolver<'_> {
                 api: self.rate("limits.api"),
                 keymanager: self.rate("limits.keymanager"),
                 admin: self.rate("limits.admin"),
-                token_door: self.rate("limits.token-door"),
+                token_listener: self.rate("limits.token-door"),
             },
             failed_credentials: (back_off.free > 0).then_some(back_off),
             ..Limits::default()

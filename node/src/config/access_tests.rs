@@ -14,7 +14,7 @@ fn with(lines: &str) -> Result<Config, ConfigError> {
 fn by_default_validator_clients_are_not_limited_and_everything_is_recorded() {
     let config = with("").unwrap();
     assert_eq!(
-        (config.limits.per_identity, config.limits.per_listener.api, config.limits.per_listener.token_door),
+        (config.limits.per_identity, config.limits.per_listener.api, config.limits.per_listener.token_listener),
         (None, None, None)
     );
     let narrow = Some(RateLimit { per_second: 50, burst: 500 });

@@ -141,14 +141,14 @@ fn tags_may_be_written_as_web3signer_has_them() {
 }
 
 #[test]
-fn the_key_manager_has_a_door_of_its_own_or_none() {
+fn the_key_manager_has_a_listener_of_its_own_or_none() {
     let on_api = loaded(&format!("{MINIMAL}keymanager: {{enabled: true}}\n"), &[], &[]).unwrap();
     assert_eq!(on_api.keymanager, Some(KeyManagerConfig { listener: None, token_file: None, rate: Some(RATE) }));
     let own = "keymanager: {enabled: true, listen: 127.0.0.1:9003, token-file: t, tls: {client-certificate: optional}}";
     let own = loaded(&format!("{MINIMAL}{own}\n"), &[], &[]).unwrap().keymanager.unwrap();
-    let door = own.listener.unwrap();
-    assert!(door.tls.client_auth == ClientAuth::Optional);
-    let files: Vec<_> = door.tls_files().into_iter().map(|(word, file)| (word, named(file))).collect();
+    let listener = own.listener.unwrap();
+    assert!(listener.tls.client_auth == ClientAuth::Optional);
+    let files: Vec<_> = listener.tls_files().into_iter().map(|(word, file)| (word, named(file))).collect();
     assert_eq!(files, [("cert", "a.pem"), ("key", "a-key.pem"), ("client-ca", "ca.pem")], "the API's unless set");
     let off = loaded(&format!("{MINIMAL}keymanager: {{listen: 127.0.0.1:9003}}\n"), &[], &[]).unwrap();
     assert_eq!(off.keymanager, None);

@@ -34,7 +34,7 @@ fn by_default_clients_speak_1_2_and_nodes_1_3_and_nothing_is_narrowed() {
     let anybody: IpAddr = "192.0.2.1".parse().unwrap();
     assert!(config.api.listener.ip_allowlist.allows(anybody) && config.peer.listener.ip_allowlist.allows(anybody));
     assert_eq!(
-        (config.api.listener.balancers, config.admin, config.token_door, config.oauth),
+        (config.api.listener.balancers, config.admin, config.token_listener, config.oauth),
         (None, None, None, None)
     );
 }
@@ -69,7 +69,7 @@ fn a_listener_says_what_it_has_of_its_own_and_the_api_says_the_rest() {
                 token-door: {listen: 127.0.0.1:9004, balancers: [10.0.0.5], ip-allowlist: [10.0.0.0/8], tls: {cert: t.pem, \
                 key: t-key.pem, client-ca: other.pem, crl: [], min-version: \"1.2\"}}";
     let config = with_api_tls(api, more).unwrap();
-    let (admin, token) = (config.admin.unwrap(), config.token_door.unwrap());
+    let (admin, token) = (config.admin.unwrap(), config.token_listener.unwrap());
     assert_eq!(names(&admin), names(&config.api.listener));
     assert_eq!((admin.tls.client_auth, admin.tls.versions.min), (ClientAuth::Required, TlsVersion::Tls13));
     let files = [("cert", "t.pem"), ("key", "t-key.pem"), ("client-ca", "other.pem"), ("admin-ca", "admins.pem")];

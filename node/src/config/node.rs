@@ -57,7 +57,7 @@ pub struct Config {
     /// A listener for administrators; without it the API port serves them.
     pub admin: Option<Listener>,
     /// A listener where clients without a certificate sign with a token.
-    pub token_door: Option<Listener>,
+    pub token_listener: Option<Listener>,
     /// The issuer of access tokens, if any.
     pub oauth: Option<OAuth>,
     /// Rate and concurrency limits.
@@ -186,7 +186,7 @@ impl Config {
     #[must_use]
     pub fn client_listeners(&self) -> Vec<&Listener> {
         let keymanager = self.keymanager.as_ref().and_then(|keymanager| keymanager.listener.as_ref());
-        let all = [Some(&self.api.listener), keymanager, self.admin.as_ref(), self.token_door.as_ref()];
+        let all = [Some(&self.api.listener), keymanager, self.admin.as_ref(), self.token_listener.as_ref()];
         all.into_iter().flatten().collect()
     }
 
@@ -243,7 +243,7 @@ impl Resolver<'_> {
             audit: self.audit(&node.data_dir),
             keymanager: self.keymanager(&api.listener),
             admin: self.extra_listener(ListenerName::Admin, &api.listener),
-            token_door: self.extra_listener(ListenerName::Token, &api.listener),
+            token_listener: self.extra_listener(ListenerName::Token, &api.listener),
             preferred_leader: self.switch("raft.preferred-leader"),
             rules_max: NonZeroU32::new(self.number("raft.rules-max")),
             snapshot_every: self.number("raft.snapshot-every"),

@@ -82,7 +82,7 @@ pub(super) async fn open_listeners(
     let keymanager = config.keymanager.as_ref().and_then(|keymanager| keymanager.listener.as_ref());
     let keymanager = binder.bind_optional(keymanager, OPERATOR_CONNECTIONS_MAX).await?;
     let admin = binder.bind_optional(config.admin.as_ref(), OPERATOR_CONNECTIONS_MAX).await?;
-    let token_door = binder.bind_optional(config.token_door.as_ref(), config.api.connections_max).await?;
+    let token_listener = binder.bind_optional(config.token_listener.as_ref(), config.api.connections_max).await?;
 
     let key_loader = parts.key_loader.clone();
     let ready = readiness.for_api(move || key_loader.not_ready());
@@ -109,7 +109,7 @@ pub(super) async fn open_listeners(
         let routes = consigner_api::admin_router(app.clone(), own.host_allowlist.clone(), own.tls.client_auth);
         clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));
     }
-    if let Some((socket, own)) = token_door {
+    if let Some((socket, own)) = token_listener {
         let routes = consigner_api::token_router(app.clone(), own.host_allowlist.clone(), ready);
         let routes = GracefulClose::new(routes, readiness.clone(), is_ready);
         clients.push(RunningListener::spawn(own.section, socket, routes, on_fatal));

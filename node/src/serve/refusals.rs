@@ -5,7 +5,7 @@ use consigner_net::{OnRefusal, Refusal, RefusalKind};
 use std::sync::Arc;
 
 /// Audits every connection that this listener refuses, within the rate limits for unauthenticated callers.
-pub(super) fn to_audit(audit: Auditor, door: &'static str) -> OnRefusal {
+pub(super) fn to_audit(audit: Auditor, listener: &'static str) -> OnRefusal {
     Arc::new(move |refusal: &Refusal<'_>| {
         let Refusal { addr, reason, certificate, kind, .. } = *refusal;
         let identity = certificate.unwrap_or("anonymous").to_owned();
@@ -14,7 +14,7 @@ pub(super) fn to_audit(audit: Auditor, door: &'static str) -> OnRefusal {
             RefusalKind::Expelled if certificate.is_some() => Proof::Certificate,
             RefusalKind::Expelled | RefusalKind::Address | RefusalKind::Unproved | RefusalKind::Full => Proof::Nothing,
         };
-        let actor = Actor { identity, proof, address: Some(addr), door: Some(door) };
+        let actor = Actor { identity, proof, address: Some(addr), door: Some(listener) };
         let event = Event::new(&actor, Operation::Connection, Outcome::Refused, reason);
         match kind {
             RefusalKind::Address | RefusalKind::Full => audit.record_rate_limited(AuditRateLimit::Connections, &event),

@@ -51,7 +51,8 @@ impl Reload {
             Some(tls) => tls.reload_now().await,
             None => Vec::new(),
         };
-        let failed = reloads.into_iter().find_map(|reload| Some(format!("{}: {}", reload.door, reload.result.err()?)));
+        let failed =
+            reloads.into_iter().find_map(|reload| Some(format!("{}: {}", reload.listener, reload.result.err()?)));
         let error = failed.or(self.token_again());
         *self.state() = Files { is_running: false, ended: Some(SystemTime::now()), error };
     }
@@ -129,8 +130,8 @@ impl Files {
 
 fn audit_tls_reload(audit: &Auditor, reload: &TlsReload) {
     let (outcome, reason) = match &reload.result {
-        Ok(()) => (Outcome::Done, format!("the {} listener: TLS files read again", reload.door)),
-        Err(why) => (Outcome::Failed, format!("the {} listener: {why}; the old files stay in use", reload.door)),
+        Ok(()) => (Outcome::Done, format!("the {} listener: TLS files read again", reload.listener)),
+        Err(why) => (Outcome::Failed, format!("the {} listener: {why}; the old files stay in use", reload.listener)),
     };
     audit.record(&Event::new(&Actor::node(), Operation::TlsReload, outcome, &reason));
 }

@@ -15,7 +15,7 @@ async fn listener(dir: &std::path::Path, change: impl FnOnce(&mut ListenerTls), 
     let (cert, key, client_ca) = (certificates.cert("node1"), certificates.key("node1"), certificates.cert("ca"));
     let mut tls: ListenerTls = ServerTls { cert, key, client_ca }.into();
     change(&mut tls);
-    let door = HttpListener::bind(ListenerOptions {
+    let listener = HttpListener::bind(ListenerOptions {
         name: "looked-at".to_owned(),
         addr: "127.0.0.1:0".parse().unwrap(),
         tls: Some(ReloadableTls::load(tls, ALPN_API).unwrap()),
@@ -23,11 +23,11 @@ async fn listener(dir: &std::path::Path, change: impl FnOnce(&mut ListenerTls), 
     })
     .await
     .unwrap();
-    let address = door.local_addr().to_string();
+    let address = listener.local_addr().to_string();
     let service = tower::service_fn(async |_request| {
         Ok::<_, std::convert::Infallible>(http::Response::new(http_body_util::Full::new(bytes::Bytes::new())))
     });
-    tokio::spawn(door.serve(service, stop.clone()));
+    tokio::spawn(listener.serve(service, stop.clone()));
     address
 }
 

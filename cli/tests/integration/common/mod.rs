@@ -36,7 +36,7 @@ pub fn free_base_port(nodes: u16) -> u16 {
     loop {
         // Below the ephemeral port range, and below the ports of the test databases, which start from the same process.
         let base = 10_000 + (first + TAKEN.fetch_add(1, Ordering::Relaxed)) % 116 * 100;
-        let ports = (0..nodes).flat_map(|node| (0..3).map(move |door| base + node * 10 + door));
+        let ports = (0..nodes).flat_map(|node| (0..3).map(move |offset| base + node * 10 + offset));
         let taken: Result<Vec<TcpListener>, _> = ports.map(|port| TcpListener::bind(("127.0.0.1", port))).collect();
         if taken.is_ok() {
             return base;

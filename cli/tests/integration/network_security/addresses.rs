@@ -34,9 +34,9 @@ async fn who_calls_from_elsewhere_is_closed_before_the_handshake() {
     let metrics = site.deployment().nodes[0].metrics_url.clone();
     let metrics = metrics.trim_start_matches("http://").trim_end_matches("/metrics");
     let peer = site.deployment().nodes[0].peer_addr.clone();
-    for (address, door) in [(site.api().as_str(), "api"), (metrics, "metrics"), (peer.as_str(), "peer")] {
-        assert!(is_closed_at_once("127.0.0.2", address, b"").await, "{door}");
-        let audited = ["audit", "connection", "refused", "127.0.0.2", door, "address not allowed"];
+    for (address, listener) in [(site.api().as_str(), "api"), (metrics, "metrics"), (peer.as_str(), "peer")] {
+        assert!(is_closed_at_once("127.0.0.2", address, b"").await, "{listener}");
+        let audited = ["audit", "connection", "refused", "127.0.0.2", listener, "address not allowed"];
         until("the refusal is audited", async || !site.lines_with(&audited).is_empty()).await;
     }
     let counted = "consigner_door_address_refused_total{door=\"api\"}";
@@ -53,12 +53,12 @@ clients:
 ";
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_policy_narrows_each_door_by_what_is_served_there_also_after_a_restart() {
+async fn a_policy_narrows_each_listener_by_what_is_served_there_also_after_a_restart() {
     let mut site = Site::new();
-    let door = site.port(3);
-    let overlay = format!("token-door: {{listen: \"127.0.0.1:{door}\"}}\n");
+    let listener = site.port(3);
+    let overlay = format!("token-door: {{listen: \"127.0.0.1:{listener}\"}}\n");
     site.start(&overlay);
-    let token_door = format!("127.0.0.1:{door}");
+    let token_listener = format!("127.0.0.1:{listener}");
     let metrics = site.deployment().nodes[0].metrics_url.clone();
     let metrics = metrics.trim_start_matches("http://").trim_end_matches("/metrics").to_owned();
     let request = b"GET /metrics HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
@@ -67,7 +67,7 @@ async fn a_policy_narrows_each_door_by_what_is_served_there_also_after_a_restart
     let (applied, said) = apply(&site.api_client(&site.identity("admin")), POLICY).await;
     assert_eq!(applied, StatusCode::OK, "{said}");
     for start in ["running", "started again"] {
-        for address in [&metrics, &token_door] {
+        for address in [&metrics, &token_listener] {
             let closed = async || is_closed_at_once("127.0.0.1", address, request).await;
             until("the policy's list is kept", closed).await;
             assert!(!is_closed_at_once("127.0.0.9", &metrics, request).await, "{start}");
