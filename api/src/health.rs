@@ -69,9 +69,9 @@ pub(crate) async fn healthcheck(
     let protection = app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason);
     let node = check_cluster_query(app, query.as_deref()).and_then(|()| (shared.node_ready)());
     let ready = readiness(&shared, query.as_deref());
-    let missing = app.key_loader.status().closed_keys() + app.reload.as_ref().map_or(0, |sources| sources.failures());
-    let bulk = app.reload.as_ref().map(|sources| sources.bulk_loads()).unwrap_or_default();
-    let mut body = report(&node, &protection, ready.is_ok(), app.keyring.len(), missing, &bulk);
+    let reload = app.reload.as_ref().map(|reloader| reloader.status()).unwrap_or_default();
+    let missing = app.key_loader.status().closed_keys() + reload.failures;
+    let mut body = report(&node, &protection, ready.is_ok(), app.keyring.len(), missing, &reload.bulk_loads);
     let Err(reason) = ready else { return Ok(Json(body)) };
     body["error"] = json!(reason);
     Err(ApiError::NotServing(body))

@@ -9,16 +9,6 @@ pub trait Reloader: Send + Sync {
 
     /// The last reload. Must not block.
     fn status(&self) -> ReloadStatus;
-
-    /// How many sources and keys the last finished reload could not import. Must not block.
-    fn failures(&self) -> usize {
-        0
-    }
-
-    /// The last finished reload's result for each source that Web3Signer loads in bulk. Must not block.
-    fn bulk_loads(&self) -> Vec<BulkLoad> {
-        Vec::new()
-    }
 }
 
 /// The result for one source, for `/healthcheck`.
@@ -46,6 +36,10 @@ pub struct ReloadStatus {
     pub last_operation: Option<SystemTime>,
     /// The error, after [`ReloadState::CompletedWithErrors`] and [`ReloadState::Failed`]. Holds no secret.
     pub last_error: Option<String>,
+    /// How many sources and keys the last finished reload could not import.
+    pub failures: usize,
+    /// Its result for each source that Web3Signer loads in bulk.
+    pub bulk_loads: Vec<BulkLoad>,
 }
 
 /// The states of Web3Signer.

@@ -63,6 +63,7 @@ mod tests {
             state: ReloadState::CompletedWithErrors,
             last_operation: Some(UNIX_EPOCH),
             last_error: Some("3 keys".to_owned()),
+            ..ReloadStatus::default()
         };
         let expected = json!({"status": "completed_with_errors", "lastOperationTime": "1970-01-01T00:00:00Z", "lastError": "3 keys"});
         assert_eq!(to_json(&status), expected);

@@ -18,7 +18,7 @@ impl Reloader for Scripted {
             return Err(AlreadyRunning);
         }
         let began = UNIX_EPOCH + Duration::from_secs(1_765_362_600);
-        *status = ReloadStatus { state: ReloadState::Running, last_operation: Some(began), last_error: None };
+        *status = ReloadStatus { state: ReloadState::Running, last_operation: Some(began), ..ReloadStatus::default() };
         Ok(())
     }
 
@@ -54,6 +54,7 @@ async fn a_reload_is_started_once_and_tells_how_it_went() {
         state: ReloadState::CompletedWithErrors,
         last_operation: Some(UNIX_EPOCH),
         last_error: Some("3 keys could not be read".to_owned()),
+        ..ReloadStatus::default()
     };
     let ended = json!({
         "status": "completed_with_errors", "lastOperationTime": "1970-01-01T00:00:00Z",

@@ -6,7 +6,7 @@
 use super::sources::Sources;
 use super::token::TokenFile;
 use consigner_api::audit::{Actor, Auditor, Event, Operation, Outcome};
-use consigner_api::{AlreadyRunning, BulkLoad, ReloadState, ReloadStatus, Reloader};
+use consigner_api::{AlreadyRunning, ReloadState, ReloadStatus, Reloader};
 use consigner_net::tls::TlsHandle;
 use consigner_net::{TlsReload, TlsWatcher};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
@@ -20,15 +20,8 @@ pub(super) struct Reload {
     audit: Auditor,
     /// Set once the listeners are open.
     tls: OnceLock<Arc<TlsWatcher>>,
-    files: Mutex<Files>,
-}
-
-/// The state of the last reload of TLS files and token.
-#[derive(Default)]
-struct Files {
-    is_running: bool,
-    ended: Option<SystemTime>,
-    error: Option<String>,
+    /// The last reload of TLS files and token.
+    files: Mutex<ReloadStatus>,
 }
 
 impl Reload {
@@ -46,15 +39,17 @@ impl Reload {
 
     /// Reads certificates, keys, CAs, revocation lists and the token again, changed or not.
     pub(super) async fn files(&self) {
-        self.state().is_running = true;
+        self.last_reload().state = ReloadState::Running;
         let reloads = match self.tls.get() {
             Some(tls) => tls.reload_now().await,
             None => Vec::new(),
         };
         let failed =
             reloads.into_iter().find_map(|reload| Some(format!("{}: {}", reload.listener, reload.result.err()?)));
-        let error = failed.or(self.token_again());
-        *self.state() = Files { is_running: false, ended: Some(SystemTime::now()), error };
+        let last_error = failed.or(self.token_again());
+        let state = if last_error.is_some() { ReloadState::Failed } else { ReloadState::Completed };
+        *self.last_reload() =
+            ReloadStatus { state, last_operation: Some(SystemTime::now()), last_error, ..ReloadStatus::default() };
     }
 
     /// Reloads the token file and returns the error, if any.
@@ -69,7 +64,7 @@ impl Reload {
         result.err()
     }
 
-    fn state(&self) -> std::sync::MutexGuard<'_, Files> {
+    fn last_reload(&self) -> std::sync::MutexGuard<'_, ReloadStatus> {
         self.files.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -80,51 +75,30 @@ pub(super) struct OnRequest(pub(super) Arc<Reload>);
 impl Reloader for OnRequest {
     fn start(&self) -> Result<(), AlreadyRunning> {
         {
-            let mut files = self.0.state();
-            if files.is_running {
+            let mut files = self.0.last_reload();
+            if files.state == ReloadState::Running {
                 return Err(AlreadyRunning);
             }
-            files.is_running = true;
+            files.state = ReloadState::Running;
         }
         let reload = self.0.clone();
         tokio::spawn(async move { reload.files().await });
-        self.0.sources.as_ref().map_or(Ok(()), |sources| sources.start())
+        self.0.sources.as_ref().map_or(Ok(()), |sources| sources.request_run())
     }
 
     fn status(&self) -> ReloadStatus {
-        let files = self.0.state();
-        let own = files.status();
-        let Some(sources) = &self.0.sources else { return own };
-        let mut status = sources.status();
-        if files.is_running {
+        let files = self.0.last_reload().clone();
+        let Some(sources) = &self.0.sources else { return files };
+        let mut status = sources.last_run().clone();
+        if files.state == ReloadState::Running {
             status.state = ReloadState::Running;
         }
-        if own.state == ReloadState::Failed && status.state == ReloadState::Completed {
+        if files.state == ReloadState::Failed && status.state == ReloadState::Completed {
             status.state = ReloadState::CompletedWithErrors;
         }
-        status.last_operation = status.last_operation.max(own.last_operation);
-        status.last_error = own.last_error.or(status.last_error);
+        status.last_operation = status.last_operation.max(files.last_operation);
+        status.last_error = files.last_error.or(status.last_error);
         status
-    }
-
-    fn failures(&self) -> usize {
-        self.0.sources.as_ref().map_or(0, |sources| sources.failures())
-    }
-
-    fn bulk_loads(&self) -> Vec<BulkLoad> {
-        self.0.sources.as_ref().map(|sources| sources.bulk_loads()).unwrap_or_default()
-    }
-}
-
-impl Files {
-    fn status(&self) -> ReloadStatus {
-        let state = match (self.is_running, &self.ended, &self.error) {
-            (true, ..) => ReloadState::Running,
-            (false, None, _) => ReloadState::Idle,
-            (false, Some(_), None) => ReloadState::Completed,
-            (false, Some(_), Some(_)) => ReloadState::Failed,
-        };
-        ReloadStatus { state, last_operation: self.ended, last_error: self.error.clone() }
     }
 }
 

@@ -11,11 +11,10 @@ mod run;
 use super::parts::Parts;
 use crate::config::{Config, SourceConfig};
 use consigner_api::audit::Auditor;
-use consigner_api::{AlreadyRunning, BulkLoad, KeyFloor, ReloadState, ReloadStatus, Reloader};
+use consigner_api::{AlreadyRunning, KeyFloor, ReloadState, ReloadStatus};
 use consigner_keys::source::KeyConfigSource;
 use consigner_keys::{DecryptPool, KeyLoader};
 use consigner_raft::Cluster;
-use run::Summary;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
@@ -32,34 +31,8 @@ pub struct Sources {
     key_floor: Arc<KeyFloor>,
     decrypt: DecryptPool,
     audit: Auditor,
-    last_run: Mutex<LastRun>,
+    last_run: Mutex<ReloadStatus>,
     reload_requested: Notify,
-}
-
-#[derive(Default)]
-struct LastRun {
-    status: ReloadStatus,
-    /// Sources and keys that could not be imported.
-    failures: usize,
-    bulk_loads: Vec<BulkLoad>,
-}
-
-impl LastRun {
-    fn set_running(&mut self) {
-        self.status.state = ReloadState::Running;
-        self.status.last_operation = Some(SystemTime::now());
-    }
-}
-
-impl From<Summary> for LastRun {
-    fn from(summary: Summary) -> Self {
-        let status = ReloadStatus {
-            state: summary.state(),
-            last_operation: Some(SystemTime::now()),
-            last_error: summary.error_text(),
-        };
-        Self { status, failures: summary.failures(), bulk_loads: summary.bulk_loads }
-    }
 }
 
 impl Sources {
@@ -93,16 +66,27 @@ impl Sources {
             tokio::time::sleep(POLL_CLUSTER).await;
         }
         loop {
-            self.last_run().set_running();
+            set_running(&mut self.last_run());
             // Taken before the sources are read, so that a change during the run triggers another.
             let watched = self.watched().await;
             let before = fingerprint_of(&watched).await;
             let summary = self.import_new().await;
             let retry = summary.should_retry;
             summary.log();
-            *self.last_run() = LastRun::from(summary);
+            *self.last_run() = summary.into_status();
             self.wait(&watched, before, retry).await;
         }
+    }
+
+    /// Has [`Self::run`] read the sources at once.
+    pub(super) fn request_run(&self) -> Result<(), AlreadyRunning> {
+        let mut last_run = self.last_run();
+        if last_run.state == ReloadState::Running {
+            return Err(AlreadyRunning);
+        }
+        set_running(&mut last_run);
+        self.reload_requested.notify_one();
+        Ok(())
     }
 
     /// Returns when the sources should be read again.
@@ -132,7 +116,7 @@ impl Sources {
         paths.into()
     }
 
-    fn last_run(&self) -> MutexGuard<'_, LastRun> {
+    pub(super) fn last_run(&self) -> MutexGuard<'_, ReloadStatus> {
         self.last_run.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -142,26 +126,7 @@ async fn fingerprint_of(paths: &Arc<[PathBuf]>) -> [u8; 32] {
     tokio::task::spawn_blocking(move || fingerprint::of(&paths)).await.unwrap_or_default()
 }
 
-impl Reloader for Sources {
-    fn start(&self) -> Result<(), AlreadyRunning> {
-        let mut last_run = self.last_run();
-        if last_run.status.state == ReloadState::Running {
-            return Err(AlreadyRunning);
-        }
-        last_run.set_running();
-        self.reload_requested.notify_one();
-        Ok(())
-    }
-
-    fn status(&self) -> ReloadStatus {
-        self.last_run().status.clone()
-    }
-
-    fn failures(&self) -> usize {
-        self.last_run().failures
-    }
-
-    fn bulk_loads(&self) -> Vec<BulkLoad> {
-        self.last_run().bulk_loads.clone()
-    }
+fn set_running(status: &mut ReloadStatus) {
+    status.state = ReloadState::Running;
+    status.last_operation = Some(SystemTime::now());
 }

@@ -6,7 +6,8 @@ use super::{Sources, access};
 use crate::source::{self, Gathered, SourceRead};
 use consigner_api::audit::{self, AuditError};
 use consigner_api::{
-    BulkLoad, Deletions, ImportCandidate, ImportOrigin, ImportResult, ImportStatus, ReloadState, import_keys,
+    BulkLoad, Deletions, ImportCandidate, ImportOrigin, ImportResult, ImportStatus, ReloadState, ReloadStatus,
+    import_keys,
 };
 use consigner_base::error::one_line;
 use consigner_keys::KeystoreError;
@@ -14,6 +15,7 @@ use consigner_keys::source::{Candidate, Loaded, Loading, Outcome, Progress, Sour
 use consigner_rules::PublicKey;
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 /// Secrets that are imported at one time: a second or two of decryption on fast keystores, and one command batch.
 const BATCH: usize = 100;
@@ -33,7 +35,7 @@ pub(super) struct Summary {
     first_error: Option<String>,
     /// Whether a failure was transient.
     pub(super) should_retry: bool,
-    pub(super) bulk_loads: Vec<BulkLoad>,
+    bulk_loads: Vec<BulkLoad>,
     /// The index in `bulk_loads`, by the name of a source and by the origin of each of its keys.
     bulk_of: HashMap<String, usize>,
 }
@@ -192,21 +194,21 @@ impl Summary {
         }
     }
 
-    pub(super) const fn failures(&self) -> usize {
+    const fn failures(&self) -> usize {
         self.sources_failed + self.keys_failed
     }
 
-    pub(super) const fn state(&self) -> ReloadState {
-        match (self.failures(), self.imported + self.held + self.left_alone) {
+    pub(super) fn into_status(self) -> ReloadStatus {
+        let failures = self.failures();
+        let state = match (failures, self.imported + self.held + self.left_alone) {
             (0, _) => ReloadState::Completed,
             (_, 0) => ReloadState::Failed,
             _ => ReloadState::CompletedWithErrors,
-        }
-    }
-
-    pub(super) fn error_text(&self) -> Option<String> {
-        let first = self.first_error.as_ref()?;
-        Some(format!("{} sources and {} keys failed; the first: {first}", self.sources_failed, self.keys_failed))
+        };
+        let Self { sources_failed, keys_failed, first_error, bulk_loads, .. } = self;
+        let last_error = first_error
+            .map(|first| format!("{sources_failed} sources and {keys_failed} keys failed; the first: {first}"));
+        ReloadStatus { state, last_operation: Some(SystemTime::now()), last_error, failures, bulk_loads }
     }
 
     pub(super) fn log(&self) {
