@@ -1,7 +1,6 @@
 //! Reads every configured source, for a node and for `consigner keys import`. One that fails does not stop the others.
 
 use crate::config::SourceConfig;
-use consigner_base::error::one_line;
 use consigner_keys::source::{Candidate, KeyConfigSource, LoosePermissions, Material, SourceError};
 
 /// The result of reading all sources.
@@ -9,14 +8,12 @@ use consigner_keys::source::{Candidate, KeyConfigSource, LoosePermissions, Mater
 pub struct Gathered {
     /// Keys, readable or not.
     pub candidates: Vec<Candidate>,
-    /// Sources that could not be read at all.
-    pub failures: Vec<SourceFailure>,
     /// Every source that was opened, in the order of reading.
     pub reads: Vec<SourceRead>,
 }
 
-/// A source that was opened, for the audit.
-#[derive(Debug, Clone, PartialEq, Eq)]
+/// A source that was opened.
+#[derive(Debug)]
 pub struct SourceRead {
     /// Its directory or address, for messages.
     pub source: String,
@@ -27,39 +24,11 @@ pub struct SourceRead {
     /// Describes the keys that were refused because other users can read their files.
     pub loose: Vec<String>,
     /// Why it could not be read as a whole.
-    pub error: Option<String>,
-}
-
-/// A source that could not be read.
-#[derive(Debug)]
-pub struct SourceFailure {
-    /// Its directory or address, for messages.
-    pub source: String,
-    /// The cause.
-    pub error: SourceError,
-}
-
-impl SourceFailure {
-    /// Whether the source exists but is empty.
-    #[must_use]
-    pub const fn is_empty_source(&self) -> bool {
-        matches!(self.error, SourceError::NoKeystores { .. })
-    }
-
-    /// Whether a later read may succeed without intervention.
-    #[must_use]
-    pub const fn is_transient(&self) -> bool {
-        matches!(self.error, SourceError::Remote { is_transient: true, .. } | SourceError::Read(..))
-    }
-}
-
-/// Reads all sources, with a warning for files that other users can read: for an operator's own machine.
-pub async fn gather(config: &SourceConfig) -> Gathered {
-    gather_with(config, LoosePermissions::Warn).await
+    pub error: Option<SourceError>,
 }
 
 /// Reads all sources; `loose` decides about files that other users can read.
-pub async fn gather_with(config: &SourceConfig, loose: LoosePermissions) -> Gathered {
+pub async fn gather(config: &SourceConfig, loose: LoosePermissions) -> Gathered {
     let mut gathered = Gathered::default();
     if let Some(directory) = config.key_config.clone() {
         let source = directory.display().to_string();
@@ -118,16 +87,19 @@ pub fn unusable_logins(config: &SourceConfig) -> Vec<(&'static str, String)> {
 }
 
 impl Gathered {
+    /// The sources that could not be read at all, each with the reason.
+    pub fn failures(&self) -> impl Iterator<Item = (&str, &SourceError)> {
+        self.reads.iter().filter_map(|read| Some((read.source.as_str(), read.error.as_ref()?)))
+    }
+
     fn take(&mut self, source: String, check_id: Option<&'static str>, read: Result<Vec<Candidate>, SourceError>) {
-        let (offered, loose, error) = match &read {
-            Ok(candidates) => (candidates.len(), candidates.iter().filter_map(refused_as_loose).collect(), None),
-            Err(error) => (0, Vec::new(), Some(one_line(error))),
+        let (candidates, error) = match read {
+            Ok(candidates) => (candidates, None),
+            Err(error) => (Vec::new(), Some(error)),
         };
-        self.reads.push(SourceRead { source: source.clone(), check_id, offered, loose, error });
-        match read {
-            Ok(candidates) => self.candidates.extend(candidates),
-            Err(error) => self.failures.push(SourceFailure { source, error }),
-        }
+        let loose = candidates.iter().filter_map(refused_as_loose).collect();
+        self.reads.push(SourceRead { source, check_id, offered: candidates.len(), loose, error });
+        self.candidates.extend(candidates);
     }
 }
 

@@ -1,10 +1,11 @@
 //! The configuration under examination, read and checked by the code that `run` uses.
 
+use consigner_node::config::files::SecretFile;
 use consigner_node::config::keys::KEYS;
 use consigner_node::config::{self, Config, ConfigError, Settings};
 use consigner_node::serve::preflight;
 use consigner_node::user::User;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Suffixes of keys that may name a secret which the node does not read: in a disabled section, or for another login.
 const UNUSED_SECRETS: &[&str] = &[
@@ -18,17 +19,6 @@ const UNUSED_SECRETS: &[&str] = &[
     ".previous-key-files",
     ".previous-passphrase-files",
 ];
-
-/// A file with a secret that the configuration names.
-#[derive(Debug)]
-pub struct NamedSecret {
-    /// The key that names it.
-    pub key: String,
-    /// Where it is.
-    pub path: PathBuf,
-    /// Whether it is a key file or passphrase of the local sealer.
-    pub is_master_key: bool,
-}
 
 /// One node's configuration, which may have mistakes.
 #[derive(Debug)]
@@ -63,17 +53,14 @@ impl NodeSetup {
     }
 
     /// All secrets that the configuration names, including unused ones: they are on the disk all the same.
-    pub fn secrets(&self) -> Vec<NamedSecret> {
-        let mut secrets = Vec::new();
-        for file in self.config.secret_files() {
-            secrets.push(NamedSecret { key: file.key, path: file.path.to_owned(), is_master_key: file.is_master_key });
-        }
+    pub fn secrets(&self) -> Vec<SecretFile> {
+        let mut secrets = self.config.secret_files();
         for key in KEYS.iter().filter(|key| UNUSED_SECRETS.iter().any(|end| key.path.ends_with(*end))) {
             for text in self.settings.texts(key.path) {
                 let path = self.settings.base().join(&text);
                 if !text.is_empty() && secrets.iter().all(|known| known.path != path) {
                     let is_master_key = key.path.starts_with("keys.sealer.local.");
-                    secrets.push(NamedSecret { key: key.path.to_owned(), path, is_master_key });
+                    secrets.push(SecretFile { key: key.path.to_owned(), path, is_master_key });
                 }
             }
         }

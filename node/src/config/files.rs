@@ -15,7 +15,7 @@ use consigner_keys::source::{LoosePermissions, Passwords};
 use consigner_net::oauth::KeySet;
 use consigner_storage::database::{PasswordSource, ServerProof};
 use std::fs::File;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 /// The requirements on a file.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -35,11 +35,11 @@ const PRIVATE_KEY: Kind = Kind::Secret(LoosePermissions::Warn);
 
 /// A file that holds a secret.
 #[derive(Debug)]
-pub struct SecretFile<'c> {
+pub struct SecretFile {
     /// The key of the configuration that names it.
     pub key: String,
     /// Where it is.
-    pub path: &'c Path,
+    pub path: PathBuf,
     /// Whether it is a key file or passphrase of the local sealer.
     pub is_master_key: bool,
 }
@@ -107,11 +107,15 @@ impl Config {
 
     /// Every file that holds a secret.
     #[must_use]
-    pub fn secret_files(&self) -> Vec<SecretFile<'_>> {
+    pub fn secret_files(&self) -> Vec<SecretFile> {
         let all = self.needed_files().0.into_iter().chain(self.other_files().0);
         // A missing key has an empty path.
         all.filter(|(_, path, kind)| matches!(kind, Kind::Secret(_) | Kind::SealerSecret) && *path != Path::new(""))
-            .map(|(key, path, kind)| SecretFile { key, path, is_master_key: kind == Kind::SealerSecret })
+            .map(|(key, path, kind)| SecretFile {
+                key,
+                path: path.to_owned(),
+                is_master_key: kind == Kind::SealerSecret,
+            })
             .collect()
     }
 

@@ -19,9 +19,9 @@ pub(super) use batch::{BATCH, OpenedKey, send_secrets};
 use consigner_api::client::{CallError, ClusterClient, keys};
 use consigner_api::wire::KeyEntry;
 use consigner_base::error::one_line;
-use consigner_keys::source::{Loaded, Loading, Outcome, Progress as Reached, fetcher};
+use consigner_keys::source::{Loaded, Loading, LoosePermissions, Outcome, Progress as Reached, fetcher};
 use consigner_node::config::SourceConfig;
-use consigner_node::source::{self, Gathered};
+use consigner_node::source;
 use consigner_rules::PublicKey;
 pub(super) use flags::ImportArgs;
 #[cfg(feature = "postgres")]
@@ -64,7 +64,8 @@ async fn import(
 ) -> CommandResult<ImportReport> {
     let known: BTreeSet<PublicKey> =
         keys::list(client).await?.into_iter().map(|KeyEntry { pubkey, .. }| pubkey).collect();
-    let Gathered { candidates, failures, .. } = source::gather(config).await;
+    let gathered = source::gather(config, LoosePermissions::Warn).await;
+    let candidates = &gathered.candidates;
     // Fail before minutes of decryption. Other errors are ignored: older nodes do not know this check.
     if let Some(new) = candidates.iter().filter_map(|candidate| candidate.public_key).find(|key| !known.contains(key))
         && let Err(refusal @ CallError::Status { status: StatusCode::CONFLICT, .. }) =
@@ -73,9 +74,9 @@ async fn import(
         return Err(refusal.into());
     }
     let mut report = ImportReport::default();
-    report.sources_failed = failures.len();
-    for failure in failures {
-        report.add(KeyOutcome::failed(failure.source, None, one_line(&failure.error)), args.access.json);
+    for (source, error) in gathered.failures() {
+        report.sources_failed += 1;
+        report.add(KeyOutcome::failed(source.to_owned(), None, one_line(error)), args.access.json);
     }
     let mut merged = BTreeSet::new();
     if let Some(history) = history {
@@ -84,8 +85,9 @@ async fn import(
         merged.extend(candidates.iter().filter_map(|candidate| candidate.public_key).filter(|key| known.contains(key)));
         history.merge_for(&merged, client).await?;
     }
-    let loading =
-        Loading::new(candidates, args.source.pool(), Some(fetcher()), move |key: &PublicKey| known.contains(key));
+    let loading = Loading::new(gathered.candidates, args.source.pool(), Some(fetcher()), move |key: &PublicKey| {
+        known.contains(key)
+    });
     let doubted = history.map(|history| history.doubted(&args.accept)).unwrap_or_default();
     let (sender, batches) = mpsc::channel(1);
     let stopped = OnceLock::new();

@@ -16,9 +16,9 @@ use consigner_api::client::{ClusterClient, keys};
 use consigner_api::wire::KeyStatus;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_keys::DecryptPool;
-use consigner_keys::source::{Loading, fetcher};
+use consigner_keys::source::{Loading, LoosePermissions, fetcher};
 use consigner_node::config::SourceConfig;
-use consigner_node::source::{self, Gathered};
+use consigner_node::source;
 use consigner_rules::interchange::Interchange;
 use consigner_rules::{PublicKey, Root};
 use consigner_storage::web3signer::SignerRecords;
@@ -151,17 +151,17 @@ impl MoveReport {
 
 /// Decrypts the keys that move, and returns the outcomes of all others.
 async fn open(config: &SourceConfig, pool: DecryptPool, signers: &Arc<Signers>) -> (Vec<OpenedKey>, Vec<MoveOutcome>) {
-    let Gathered { candidates, failures, .. } = source::gather(config).await;
+    let gathered = source::gather(config, LoosePermissions::Warn).await;
     let failed = |pubkey, origin: &str, why: &str| {
         let message = Some(format!("{origin}: {why}"));
         MoveOutcome { pubkey, status: LEFT, message, seconds_without_signer: None }
     };
     let mut lines: Vec<MoveOutcome> =
-        failures.iter().map(|failure| failed(None, &failure.source, &one_line(&failure.error))).collect();
+        gathered.failures().map(|(source, error)| failed(None, source, &one_line(error))).collect();
     let mut ready: Vec<OpenedKey> = Vec::new();
     let known = Arc::clone(signers);
     let stays = move |key: &PublicKey| known.to_cluster(key) != Verdict::Moves;
-    let mut loading = Loading::new(candidates, pool, Some(fetcher()), stays);
+    let mut loading = Loading::new(gathered.candidates, pool, Some(fetcher()), stays);
     let mut progress = Progress::new("opened", "keys", 0);
     while let Some(opened) = open_next(&mut loading, &mut progress).await {
         match opened {

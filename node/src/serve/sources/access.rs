@@ -3,10 +3,10 @@
 //! Single keystores get no record: a source may have 100,000.
 
 use crate::config::Config;
-use crate::config::sealer::LocalSecret;
+use crate::config::files::SecretFile;
 use crate::source::SourceRead;
 use consigner_api::audit::{Actor, Auditor, Event, Operation, Outcome};
-use std::path::Path;
+use consigner_base::error::one_line;
 
 /// Refused files that are audited by name; the rest are only counted.
 const NAMED_MAX: usize = 20;
@@ -17,7 +17,7 @@ pub(super) fn of_source(audit: &Auditor, read: &SourceRead) {
     let actor = Actor::node();
     let record = |outcome, reason: &str| audit.record(&Event::new(&actor, Operation::KeyFile, outcome, reason));
     match error {
-        Some(why) => record(Outcome::Failed, &format!("key source {source}: {why}")),
+        Some(why) => record(Outcome::Failed, &format!("key source {source}: {}", one_line(why))),
         None => {
             let refused = loose.len();
             let reason = format!("key source {source}: {offered} key(s) offered, {refused} refused by permissions");
@@ -33,32 +33,15 @@ pub(super) fn of_source(audit: &Auditor, read: &SourceRead) {
     }
 }
 
-/// Audits the secret files that were opened during the start.
+/// Audits the master keys, the key manager's token and the development keys, which were opened during the start.
 pub(super) fn of_start(audit: &Auditor, config: &Config) {
     let actor = Actor::node();
-    for (key, file) in opened(config) {
-        let reason = format!("{} opened at the start ({key})", file.display());
-        audit.record(&Event::new(&actor, Operation::KeyFile, Outcome::Done, &reason));
+    for SecretFile { key, path, is_master_key } in config.secret_files() {
+        if is_master_key || matches!(key.as_str(), "keymanager.token-file" | "keys.import.raw-keys-file") {
+            let reason = format!("{} opened at the start ({key})", path.display());
+            audit.record(&Event::new(&actor, Operation::KeyFile, Outcome::Done, &reason));
+        }
     }
-}
-
-fn opened(config: &Config) -> Vec<(&'static str, &Path)> {
-    let mut files: Vec<(&'static str, &Path)> = Vec::new();
-    if let Some(local) = &config.keys.sealer.local {
-        files.push(match &local.secret {
-            LocalSecret::KeyFile(file) => ("keys.sealer.local.key-file", file),
-            LocalSecret::PassphraseFile(file) => ("keys.sealer.local.passphrase-file", file),
-        });
-        let earlier = local.previous_key_files.iter();
-        files.extend(earlier.map(|file| ("keys.sealer.local.previous-key-files", file.as_path())));
-        let earlier = local.previous_passphrase_files.iter();
-        files.extend(earlier.map(|file| ("keys.sealer.local.previous-passphrase-files", file.as_path())));
-    }
-    let token = config.keymanager.as_ref().and_then(|keymanager| keymanager.token_file.as_deref());
-    files.extend(token.map(|file| ("keymanager.token-file", file)));
-    let raw_keys = config.keys.import.raw_keys_file.as_deref();
-    files.extend(raw_keys.map(|file| ("keys.import.raw-keys-file", file)));
-    files
 }
 
 #[cfg(test)]
@@ -90,7 +73,7 @@ mod tests {
             source: "/keys".into(),
             offered: 30,
             loose: (0..loose).map(|file| format!("/keys/{file}.json has mode 644")).collect(),
-            error: error.map(str::to_owned),
+            error: error.map(|why| consigner_keys::SourceError::Invalid(why.to_owned())),
         };
         for (read, outcomes, said) in [
             (read(0, None), vec![("done", 1), ("refused", 0)], "/keys: 30 key(s) offered, 0 refused"),

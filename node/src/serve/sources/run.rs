@@ -3,7 +3,7 @@
 //! Keys are imported in batches while later ones are still being decrypted, so an interrupted run loses nothing.
 
 use super::{Sources, access};
-use crate::source::{self, Gathered, SourceRead};
+use crate::source::{self, SourceRead};
 use consigner_api::audit::{self, AuditError};
 use consigner_api::{
     BulkLoad, Deletions, ImportCandidate, ImportOrigin, ImportResult, ImportStatus, ReloadState, ReloadStatus,
@@ -46,21 +46,23 @@ type Ready = (String, ImportCandidate);
 impl Sources {
     pub(super) async fn import_new(self: &Arc<Self>) -> Summary {
         let mut summary = Summary::default();
-        let Gathered { candidates, failures, reads } =
-            source::gather_with(&self.config, self.config.loose_files()).await;
-        reads.iter().for_each(|read| access::of_source(&self.audit, read));
-        summary.count_bulk_loads(&reads, &candidates);
+        let gathered = source::gather(&self.config, self.config.loose_files()).await;
+        gathered.reads.iter().for_each(|read| access::of_source(&self.audit, read));
+        summary.count_bulk_loads(&gathered.reads, &gathered.candidates);
         // An empty source is no failure: keys may be added later.
-        for failure in failures.iter().filter(|failure| !failure.is_empty_source()) {
+        for (source, error) in
+            gathered.failures().filter(|(_, error)| !matches!(error, SourceError::NoKeystores { .. }))
+        {
             summary.sources_failed += 1;
-            summary.should_retry |= failure.is_transient();
-            summary.failed(&failure.source, &one_line(&failure.error));
+            summary.should_retry |=
+                matches!(error, SourceError::Remote { is_transient: true, .. } | SourceError::Read(..));
+            summary.failed(source, &one_line(error));
         }
         let known = {
             let sources = self.clone();
             move |public_key: &PublicKey| sources.is_held(public_key) || sources.was_deleted(public_key)
         };
-        let mut loading = Loading::new(candidates, self.decrypt.clone(), Some(fetcher()), known);
+        let mut loading = Loading::new(gathered.candidates, self.decrypt.clone(), Some(fetcher()), known);
         let mut batch: Vec<Ready> = Vec::new();
         while let Some(loaded) = loading.next().await {
             batch.extend(self.select(loaded, &mut summary));
