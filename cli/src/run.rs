@@ -154,6 +154,6 @@ pub fn main(args: &RunArgs) -> CommandResult {
     runtime.shutdown_background();
     // Reported in the node's log format, not as a command's error.
     let Err(error) = ended else { return Ok(Exit::Done) };
-    tracing::error!(error = %consigner_base::error::one_line(&error), "the node cannot run");
+    tracing::error!(%error, "the node cannot run");
     Ok(Exit::Failed)
 }

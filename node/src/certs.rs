@@ -4,7 +4,8 @@
 //! come from the operator's own CA.
 
 use crate::files;
-use consigner_base::pem::{self, PemError};
+use consigner_base::error::{Context as _, Result};
+use consigner_base::pem;
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     date_time_ymd,
@@ -37,30 +38,6 @@ pub struct Names<'n> {
     pub hosts: &'n [String],
 }
 
-/// Why certificates cannot be created or stored.
-#[derive(Debug, thiserror::Error)]
-pub enum CertificateError {
-    /// A file cannot be read or written.
-    #[error("{} cannot be read or written", path.display())]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// The cause.
-        source: std::io::Error,
-    },
-    /// The stored key of the CA cannot be read.
-    #[error(transparent)]
-    Key(#[from] PemError),
-    /// A certificate cannot be created, or a stored key cannot sign.
-    #[error("certificate for {name}")]
-    Make {
-        /// Common name.
-        name: String,
-        /// The cause.
-        source: rcgen::Error,
-    },
-}
-
 /// The files of a development cluster's certificates.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateDir {
@@ -87,7 +64,7 @@ impl CertificateDir {
     }
 
     /// Creates the CA, `client`, `admin` and one certificate per node name, unless they exist.
-    pub fn ensure<'n>(&self, nodes: impl Iterator<Item = &'n str>) -> Result<(), CertificateError> {
+    pub fn ensure<'n>(&self, nodes: impl Iterator<Item = &'n str>) -> Result<()> {
         self.ensure_named(
             &Names { authority: AUTHORITY_NAME, client: CLIENT_NAME, admin: ADMIN_NAME, hosts: &[] },
             nodes,
@@ -95,16 +72,11 @@ impl CertificateDir {
     }
 
     /// Like [`Self::ensure`], with the given names.
-    pub fn ensure_named<'n>(
-        &self,
-        names: &Names<'_>,
-        nodes: impl Iterator<Item = &'n str>,
-    ) -> Result<(), CertificateError> {
+    pub fn ensure_named<'n>(&self, names: &Names<'_>, nodes: impl Iterator<Item = &'n str>) -> Result<()> {
         let hosts = names.hosts.iter().map(|host| host.trim_matches(['[', ']']));
         let mut subjects = NODE_SUBJECTS.to_vec();
         subjects.extend(hosts.filter(|host| !NODE_SUBJECTS.contains(host)));
-        std::fs::create_dir_all(&self.dir)
-            .map_err(|source| CertificateError::File { path: self.dir.clone(), source })?;
+        std::fs::create_dir_all(&self.dir).with_context(|| format!("{} cannot be made", self.dir.display()))?;
         let authority = self.authority(names.authority)?;
         self.leaf(&authority, "client", names.client, &[], &[ExtendedKeyUsagePurpose::ClientAuth])?;
         self.leaf(&authority, "admin", names.admin, &[], &[ExtendedKeyUsagePurpose::ClientAuth])?;
@@ -117,19 +89,19 @@ impl CertificateDir {
     }
 
     /// The CA, created at the first start. Its parameters are fixed, so the stored key is enough to rebuild the issuer.
-    fn authority(&self, name: &str) -> Result<Issuer<'static, KeyPair>, CertificateError> {
-        let made = |source| CertificateError::Make { name: name.to_owned(), source };
-        let mut params = parameters(name, &[]).map_err(made)?;
+    fn authority(&self, name: &str) -> Result<Issuer<'static, KeyPair>> {
+        let made = || format!("certificate for {name}");
+        let mut params = parameters(name, &[]).with_context(made)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let cert_file = self.cert("ca");
         let key_file = self.key("ca");
         if cert_file.exists() && key_file.exists() {
             let key = Zeroizing::new(pem::private_key(&key_file)?);
-            return Ok(Issuer::new(params, KeyPair::try_from(&*key).map_err(made)?));
+            return Ok(Issuer::new(params, KeyPair::try_from(&*key).with_context(made)?));
         }
-        let key = KeyPair::generate().map_err(made)?;
-        let cert = params.self_signed(&key).map_err(made)?;
+        let key = KeyPair::generate().with_context(made)?;
+        let cert = params.self_signed(&key).with_context(made)?;
         save(&key_file, &key.serialize_pem(), files::SECRET)?;
         save(&cert_file, &cert.pem(), files::PUBLIC)?;
         Ok(Issuer::new(params, key))
@@ -142,27 +114,27 @@ impl CertificateDir {
         name: &str,
         subjects: &[&str],
         usages: &[ExtendedKeyUsagePurpose],
-    ) -> Result<(), CertificateError> {
-        let made = |source| CertificateError::Make { name: name.to_owned(), source };
+    ) -> Result<()> {
+        let made = || format!("certificate for {name}");
         let cert_file = self.cert(stem);
         let key_file = self.key(stem);
         if cert_file.exists() && key_file.exists() {
             return Ok(());
         }
-        let mut params = parameters(name, subjects).map_err(made)?;
+        let mut params = parameters(name, subjects).with_context(made)?;
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = usages.to_vec();
         params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate().map_err(made)?;
-        let cert = params.signed_by(&key, authority).map_err(made)?;
+        let key = KeyPair::generate().with_context(made)?;
+        let cert = params.signed_by(&key, authority).with_context(made)?;
         // The certificate is written last, so that a crash in between leaves no mismatched pair.
         save(&key_file, &key.serialize_pem(), files::SECRET)?;
         save(&cert_file, &cert.pem(), files::PUBLIC)
     }
 }
 
-fn parameters(name: &str, subjects: &[&str]) -> Result<CertificateParams, rcgen::Error> {
+fn parameters(name: &str, subjects: &[&str]) -> Result<CertificateParams> {
     let subjects: Vec<String> = subjects.iter().map(|subject| (*subject).to_owned()).collect();
     let mut params = CertificateParams::new(subjects)?;
     params.distinguished_name = rcgen::DistinguishedName::new();
@@ -173,7 +145,6 @@ fn parameters(name: &str, subjects: &[&str]) -> Result<CertificateParams, rcgen:
     Ok(params)
 }
 
-fn save(path: &Path, pem: &str, mode: u32) -> Result<(), CertificateError> {
-    files::replace(path, pem.as_bytes(), mode)
-        .map_err(|source| CertificateError::File { path: path.to_owned(), source })
+fn save(path: &Path, pem: &str, mode: u32) -> Result<()> {
+    files::replace(path, pem.as_bytes(), mode).with_context(|| format!("{} cannot be written", path.display()))
 }

@@ -3,8 +3,7 @@
 use super::address_rules::ListenerRules;
 use super::audit::NodeAudit;
 use super::describe::describer;
-use super::error::{OnFatal, ServeError};
-use super::parts::Parts;
+use super::parts::{OnFatal, Parts};
 use super::preflight::Secrets;
 use super::readiness::Readiness;
 use super::reload::{OnRequest, Reload};
@@ -13,24 +12,24 @@ use super::{join_token, key_feed, network};
 use crate::config::{ApiConfig, ArchiveConfig, Config, DiskConfig, ListenerName};
 use consigner_api::audit::Auditor;
 use consigner_api::{App, ArchiveAccess, ClientPolicy, KeyFloor, KeyManagerPolicy, RateLimit};
+use consigner_base::error::{Context as _, Result};
 use consigner_keys::{DecryptPool, KeyLoader, Keyring, KeyringOptions};
 use consigner_raft::restore::floor_of_running_epoch;
 use consigner_raft::{Cluster, ClusterOptions, DiskOptions, Member, OutboxMode, OutboxOptions, Retention};
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
-use consigner_storage::AuditError;
 use std::num::NonZeroU32;
 use std::sync::Arc;
 
 impl Parts {
-    pub(super) async fn new(config: &Config, secrets: Secrets) -> Result<Self, ServeError> {
+    pub(super) async fn new(config: &Config, secrets: Secrets) -> Result<Self> {
         let Secrets { certificates, sealers, token, oauth } = secrets;
         let listener_tls = certificates.listeners;
         let peer_tls = certificates.outgoing;
         for sealer in sealers.iter() {
             tracing::info!(kind = sealer.kind(), master = sealer.master(), "sealer set up");
         }
-        let keyring = Arc::new(Keyring::new(&KeyringOptions::default()).map_err(ServeError::Keyring)?);
+        let keyring = Arc::new(Keyring::new(&KeyringOptions::default()).context("signing threads cannot be started")?);
         let key_loader = KeyLoader::new(keyring.clone(), sealers, config.cluster_id);
         let decrypt = &config.keys.decrypt;
         let decrypt = Arc::new(DecryptPool::new(decrypt.threads, decrypt.memory_max));
@@ -52,13 +51,13 @@ impl Parts {
 }
 
 /// Opens the audit before anything can record to it; reads a file of up to `audit.rotate-size`.
-async fn open_audit(config: &Config) -> Result<(Auditor, Option<Arc<NodeAudit>>), ServeError> {
+async fn open_audit(config: &Config) -> Result<(Auditor, Option<Arc<NodeAudit>>)> {
     let Some(settings) = config.audit.clone() else { return Ok((Auditor::to_log_only(), None)) };
     let node = config.node.id;
     let cluster_id = config.cluster_id;
     let sample = settings.attestation_sample;
     let opened = tokio::task::spawn_blocking(move || NodeAudit::open(&settings, node, cluster_id)).await;
-    let audit = opened.map_err(|_| ServeError::Audit(AuditError::Closed))??;
+    let audit = opened?.context("the audit of this node")?;
     Ok((Auditor::with_duties(audit.clone(), sample), Some(audit)))
 }
 

@@ -1,13 +1,13 @@
 //! The listeners of a node: API, key manager, administrators, tokens, peers, metrics.
 
-use super::error::{OnFatal, ServeError};
 use super::graceful_close::{GracefulClose, IsReady};
-use super::parts::Parts;
+use super::parts::{OnFatal, Parts};
 use super::readiness::Readiness;
 use super::token::TokenFile;
 use super::{assembly, logging, refusals, telemetry};
 use crate::config::{Config, Listener, ListenerName};
 use consigner_api::{App, KeyManagerListener, KeyManagerProof};
+use consigner_base::error::{Context as _, Result};
 use consigner_net::tls::ClientAuth;
 use consigner_net::{
     HttpListener, HttpService, ListenerCounters, ListenerLimits, ListenerOptions, ReloadableTls, prometheus,
@@ -74,7 +74,7 @@ pub(super) async fn open_listeners(
     peers: PeerService,
     readiness: &Readiness,
     on_fatal: &OnFatal,
-) -> Result<Listeners, ServeError> {
+) -> Result<Listeners> {
     let mut binder = Binder { parts, counters: Vec::new() };
     let api_limits = ListenerLimits { idle_timeout: config.api.idle_timeout, ..limited_to(config.api.connections_max) };
     let api = binder.bind(&config.api.listener, api_limits).await?;
@@ -136,15 +136,15 @@ impl Binder<'_> {
         &mut self,
         listener: Option<&'c Listener>,
         connections_max: usize,
-    ) -> Result<Option<(HttpListener, &'c Listener)>, ServeError> {
+    ) -> Result<Option<(HttpListener, &'c Listener)>> {
         let Some(listener) = listener else { return Ok(None) };
         Ok(Some((self.bind(listener, limited_to(connections_max)).await?, listener)))
     }
 
-    async fn bind(&mut self, listener: &Listener, limits: ListenerLimits) -> Result<HttpListener, ServeError> {
+    async fn bind(&mut self, listener: &Listener, limits: ListenerLimits) -> Result<HttpListener> {
         let name = listener.section;
         let loaded = self.parts.listener_tls.iter().find(|(section, _)| *section == name);
-        let (_, tls) = loaded.ok_or(ServeError::NotPrepared(name))?;
+        let (_, tls) = loaded.with_context(|| format!("the TLS files of the {name} listener were not loaded"))?;
         let socket = self.socket(name, listener.listen, Some(tls.clone()), limits).await?;
         Ok(socket.with_balancers(listener.balancers.clone()))
     }
@@ -155,8 +155,9 @@ impl Binder<'_> {
         addr: SocketAddr,
         tls: Option<Arc<ReloadableTls>>,
         limits: ListenerLimits,
-    ) -> Result<HttpListener, ServeError> {
-        let rules = self.parts.address_rules.of(name).ok_or(ServeError::NotPrepared(name))?;
+    ) -> Result<HttpListener> {
+        let rules =
+            self.parts.address_rules.of(name).with_context(|| format!("the {name} listener has no address rules"))?;
         let socket = HttpListener::bind(ListenerOptions { name: name.to_string(), addr, tls, limits }).await?;
         self.counters.push((name.as_str(), socket.counters()));
         Ok(socket.with_addresses(rules).on_refusal(refusals::to_audit(self.parts.audit.clone(), name.as_str())))

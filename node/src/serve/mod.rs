@@ -13,7 +13,6 @@ mod assembly;
 pub mod audit;
 mod describe;
 pub mod development_keys;
-mod error;
 mod graceful_close;
 mod join_token;
 pub mod key_feed;
@@ -36,6 +35,7 @@ use crate::config::Config;
 use assembly::{app, cluster_options, key_floor};
 use audit::NodeAudit;
 use consigner_api::App;
+use consigner_base::error::{Context as _, Result};
 use consigner_keys::Keyring;
 use consigner_raft::Cluster;
 use consigner_rules::command::ClusterIdentity;
@@ -50,7 +50,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 
-pub use error::{OnFatal, ServeError};
+pub use parts::OnFatal;
 pub use stop::until_stopped;
 
 /// The time for everything after the requests in flight: a last leader transfer, Raft, storage.
@@ -86,7 +86,7 @@ pub struct Node {
 impl Node {
     /// Starts a node and returns when all listeners are open. It becomes ready later, with its cluster. After an error
     /// nothing is left open.
-    pub async fn start(prepared: Prepared, on_fatal: OnFatal) -> Result<Self, ServeError> {
+    pub async fn start(prepared: Prepared, on_fatal: OnFatal) -> Result<Self> {
         let Prepared { config, chain: (chain, genesis_validators_root), secrets, .. } = prepared;
         let chain = Arc::new(chain);
         let identity = ClusterIdentity {
@@ -97,7 +97,7 @@ impl Node {
         let parts = Parts::new(&config, secrets).await?;
         let readiness = Readiness::default();
         let options = cluster_options(&config, &parts, &readiness, &chain, on_fatal.clone());
-        let (cluster, peers) = Cluster::open(options).await.map_err(ServeError::Open)?;
+        let (cluster, peers) = Cluster::open(options).await.context("the node's data")?;
         let background = CancellationToken::new();
         let archive = archive::start(&config, &cluster, &background);
         let key_floor = key_floor(&config, &chain, archive);
@@ -198,8 +198,10 @@ impl Node {
     }
 }
 
-fn write_pid_file(config: &Config) -> Result<Option<PidFile>, ServeError> {
-    let write = |file: &std::path::Path| PidFile::write(file).map_err(|why| ServeError::PidFile(file.to_owned(), why));
+fn write_pid_file(config: &Config) -> Result<Option<PidFile>> {
+    let write = |file: &std::path::Path| {
+        PidFile::write(file).with_context(|| format!("node.pid-file: {} cannot be written", file.display()))
+    };
     config.node.pid_file.as_deref().map(write).transpose()
 }
 

@@ -10,6 +10,9 @@ use consigner_net::oauth::TokenVerifier;
 use consigner_net::{ReloadableClientTls, ReloadableTls};
 use std::sync::Arc;
 
+/// Called with the reason when the node must not go on; must not return to normal operation.
+pub type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
+
 /// Keys, audit and credentials.
 pub(super) struct Parts {
     pub keyring: Arc<Keyring>,

@@ -2,7 +2,8 @@
 //! files and tokens again.
 
 use super::preflight::Prepared;
-use super::{Node, OnFatal, ServeError};
+use super::{Node, OnFatal};
+use consigner_base::error::{Context as _, Result};
 use std::io::Read as _;
 use std::pin::pin;
 use std::sync::Arc;
@@ -17,7 +18,7 @@ const STOP_DEADLINE: Duration = Duration::from_millis(9_500);
 ///
 /// A fatal error after the start (disk, divergence) ends the process at once with exit code 1: nothing may be
 /// acknowledged after it, and a graceful shutdown would write to the same disk.
-pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<(), ServeError> {
+pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<()> {
     let hardening = consigner_keys::harden_process();
     if hardening.complete() {
         tracing::info!("{hardening}");
@@ -25,9 +26,10 @@ pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<
         tracing::warn!("{hardening}");
     }
     // Installed first, so that a signal during the start also stops the node gracefully.
-    let mut terminate = signal(SignalKind::terminate()).map_err(ServeError::Signals)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(ServeError::Signals)?;
-    let mut hangup = signal(SignalKind::hangup()).map_err(ServeError::Signals)?;
+    let catch = |kind| signal(kind).context("signals cannot be caught");
+    let mut terminate = catch(SignalKind::terminate())?;
+    let mut interrupt = catch(SignalKind::interrupt())?;
+    let mut hangup = catch(SignalKind::hangup())?;
     consigner_net::prometheus::recorder();
     let node = Node::start(prepared, exit_on_fatal()).await?;
     let mut parent_gone = pin!(stdin_end(stop_with_stdin));
