@@ -1,22 +1,20 @@
 //! Examines a running cluster: queries it as an operator, and probes its listeners without credentials.
 
 use super::catalog;
-use super::checks::access::{self, Token};
+use super::checks::access;
 use super::checks::cluster::{self, ClockOffset};
 use super::checks::{archive, certificates, keys};
 use super::probe::{self, judge};
 use super::report::{Finding, Verdict};
 use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT, admin};
-use consigner_api::wire::{ClusterStatus, DataKeys, SealerEntry};
+use consigner_api::wire::{ClusterStatus, CurrentPolicy, Data, DataKeys, SealerEntry, TokenEntry, path};
 use consigner_base::error::one_line;
 use http::header::DATE;
 use http::{Method, StatusCode};
+use serde::de::DeserializeOwned;
 use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
-const DATA_KEYS: &str = "/admin/v1/keys/data-keys";
-const POLICY: &str = "/admin/v1/policy";
-const TOKENS: &str = "/admin/v1/policy/tokens";
 const UPCHECK: &str = "/upcheck";
 
 /// The scope of findings about the whole cluster.
@@ -87,49 +85,37 @@ fn members(status: &ClusterStatus) -> Vec<Finding> {
     ]
 }
 
-/// Why a part of the cluster cannot be asked.
-fn refusal(what: &str, error: &CallError) -> String {
-    match error {
-        CallError::Status { status: StatusCode::NOT_FOUND, .. } => format!("this cluster has no {what}"),
-        CallError::Tls(_)
-        | CallError::NoEndpoint
-        | CallError::Unreachable(_)
-        | CallError::Status { .. }
-        | CallError::Answer { .. } => format!("{what}: {}", one_line(error)),
+/// Reads a part of the cluster; the error says why `what` cannot be examined.
+async fn get<T: DeserializeOwned>(client: &ClusterClient, path: &str, what: &str) -> Result<T, String> {
+    match client.get_json(path, QUICK_TIMEOUT).await.and_then(|answer| answer.json()) {
+        Ok(answer) => Ok(answer),
+        Err(CallError::Status { status: StatusCode::NOT_FOUND, .. }) => Err(format!("this cluster has no {what}")),
+        Err(error) => Err(format!("{what}: {}", one_line(&error))),
     }
 }
 
-#[derive(serde::Deserialize)]
-struct PolicyAnswer {
-    version: u64,
-    /// The policy's text. The version alone does not show whether there is one.
-    policy: Option<serde::de::IgnoredAny>,
-}
-
 async fn policy(client: &ClusterClient) -> Result<u64, String> {
-    let asked = async { client.get_json(POLICY, QUICK_TIMEOUT).await?.json::<PolicyAnswer>() };
-    let applied = |answer: PolicyAnswer| if answer.policy.is_some() { answer.version } else { 0 };
-    asked.await.map(applied).map_err(|error| refusal("policy", &error))
+    let current: CurrentPolicy = get(client, path::POLICY, "policy").await?;
+    // The version alone does not show whether there is a policy.
+    Ok(if current.policy.is_some() { current.version } else { 0 })
 }
 
 async fn tokens(client: &ClusterClient) -> Verdict {
-    let asked = async { client.get_json(TOKENS, QUICK_TIMEOUT).await?.json::<consigner_api::wire::Data<Token>>() };
-    match asked.await {
+    match get::<Data<TokenEntry>>(client, path::TOKENS, "tokens").await {
         Ok(list) => access::tokens(&list.data, SystemTime::now()),
-        Err(error) => Verdict::skip(refusal("tokens", &error)),
+        Err(why) => Verdict::skip(why),
     }
 }
 
 async fn data_keys(client: &ClusterClient) -> Verdict {
-    let asked = async { client.get_json(DATA_KEYS, QUICK_TIMEOUT).await?.json::<DataKeys>() };
-    match asked.await {
+    match get(client, path::DATA_KEYS, "data keys").await {
         Ok(DataKeys { in_use, sealers, data }) => match sealers.iter().find(|sealer| sealer.kind == in_use) {
             Some(SealerEntry { error: Some(why), .. }) => {
                 Verdict::fail(format!("sealer {in_use} fails: {why}"), "mend it before a node restarts")
             }
             Some(_) | None => keys::data_keys(&in_use, &data),
         },
-        Err(error) => Verdict::skip(refusal("data keys", &error)),
+        Err(why) => Verdict::skip(why),
     }
 }
 
@@ -193,9 +179,10 @@ fn targets(client: &ClusterClient, status: &ClusterStatus) -> Vec<Target> {
         let address = if has_port { authority.to_owned() } else { format!("{authority}:443") };
         Some(Target { node, listener: "api", address })
     });
-    let peers = status.nodes.iter().filter_map(|node| node.status.as_ref()).map(|node| {
-        let (node, address) = (node.member.name.clone(), node.member.peer_addr.clone());
-        Target { node, listener: "peer", address }
+    let peers = status.nodes.iter().filter_map(|node| node.status.as_ref()).map(|node| Target {
+        node: node.member.name.clone(),
+        listener: "peer",
+        address: node.member.peer_addr.clone(),
     });
     api.chain(peers).collect()
 }

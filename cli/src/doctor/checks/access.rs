@@ -2,6 +2,7 @@
 
 use super::listeners::allows_anybody;
 use crate::doctor::report::Verdict;
+use consigner_api::wire::TokenEntry;
 use consigner_net::tls::ClientAuth;
 use consigner_node::config::{ApiConfig, Config};
 use consigner_rules::command::AuditAnchor;
@@ -37,23 +38,10 @@ pub fn policy(version: u64) -> Verdict {
     )
 }
 
-/// A token as the cluster lists it.
-#[derive(Debug, Clone, PartialEq, Eq, serde::Deserialize)]
-pub struct Token {
-    /// Its id.
-    pub id: String,
-    /// Its name.
-    #[serde(default)]
-    pub name: String,
-    /// When it expires, in milliseconds since 1970; `None`: never.
-    #[serde(default)]
-    pub expires_ms: Option<u64>,
-}
-
 /// Reports tokens that never expire, and expired ones that were not removed.
-pub fn tokens(tokens: &[Token], now: SystemTime) -> Verdict {
+pub fn tokens(tokens: &[TokenEntry], now: SystemTime) -> Verdict {
     let now_ms = now.duration_since(UNIX_EPOCH).unwrap_or_default().as_millis();
-    let look = |token: &Token| match token.expires_ms {
+    let look = |token: &TokenEntry| match token.expires_ms {
         None => Verdict::warn(
             format!("token {} ({}) never ends", token.id, token.name),
             "`consigner policy token create --role .. --expires ..`, then revoke the old one",

@@ -10,8 +10,15 @@ fn a_missing_policy_is_a_warning() {
 #[test]
 fn ends_of_tokens() {
     let now = UNIX_EPOCH + Duration::from_secs(1000);
-    let token = |expires_ms| Token { id: "ab".into(), name: "t".into(), expires_ms };
-    let cases: [(&[Token], Status); 4] = [
+    let token = |expires_ms| TokenEntry {
+        id: "ab".into(),
+        name: "t".into(),
+        roles: Vec::new(),
+        created_ms: 0,
+        expires_ms,
+        expired: false,
+    };
+    let cases: [(&[TokenEntry], Status); 4] = [
         (&[], Pass),
         (&[token(Some(1_000_001))], Pass),
         (&[token(Some(1_000_001)), token(None)], Warn),
