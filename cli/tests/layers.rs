@@ -64,6 +64,7 @@ const PURE: &[&str] = &[
     "serde",
     // Network files of the consensus specification are YAML; another crate reads the file.
     "serde-saphyr",
+    "strsim",
     "serde_bytes",
     "serde_json",
     "sha2",

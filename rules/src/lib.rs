@@ -9,6 +9,7 @@ pub mod codec;
 pub mod command;
 pub mod interchange;
 pub mod message;
+pub mod nearest;
 pub mod network;
 pub mod permit;
 pub mod policy;

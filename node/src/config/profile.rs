@@ -1,8 +1,8 @@
 //! Which cluster a command talks to, and with which certificate: flags, then the environment, then a profile file.
 
 use super::error::{Origin, Problem};
-use super::keys::nearest;
 use super::tree::{FILE_BYTES_MAX, Tree, Value};
+use consigner_rules::nearest::nearest;
 use std::path::{Path, PathBuf};
 
 /// The variables of the operator's commands. A node ignores them.

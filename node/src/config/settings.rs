@@ -4,6 +4,7 @@ use super::error::{Origin, Problem};
 use super::keys::{self, Form, KEYS, Key, VARIABLE_PREFIX};
 use super::tree::{Tree, Value};
 use consigner_keys::remote::SecretText;
+use consigner_rules::nearest::nearest;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
@@ -153,7 +154,7 @@ impl Settings {
             }
             // Not an error: Kubernetes sets CONSIGNER_SERVICE_HOST and the like for a service of that name.
             let known: Vec<String> = KEYS.iter().map(Key::variable).collect();
-            let hint = keys::nearest(&name, known.iter().map(String::as_str))
+            let hint = nearest(&name, known.iter().map(String::as_str))
                 .map(|near| format!("; did you mean {near}?"))
                 .unwrap_or_default();
             self.remarks.push(format!("environment variable {name} names no configuration key{hint}"));
@@ -202,9 +203,9 @@ fn allowed(key: &Key) -> String {
 /// Names the nearest key: first among the siblings, where a typo lands, then among all paths.
 fn unknown(path: &str) -> String {
     let siblings = siblings(path);
-    let near = keys::nearest(path, siblings.iter().map(String::as_str))
+    let near = nearest(path, siblings.iter().map(String::as_str))
         .map(str::to_owned)
-        .or_else(|| keys::nearest(path, KEYS.iter().map(|key| key.path)).map(str::to_owned))
+        .or_else(|| nearest(path, KEYS.iter().map(|key| key.path)).map(str::to_owned))
         .or_else(|| same_last_word(path));
     match near {
         Some(near) => format!("unknown key; did you mean \"{near}\"?"),

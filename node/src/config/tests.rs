@@ -1,7 +1,7 @@
 //! Tests of the configuration: the example file, precedence, and the message for each mistake.
 
 use super::error::Origin;
-use super::keys::{Form, KEYS, Key, find, nearest};
+use super::keys::{Form, KEYS, Key, find};
 use super::tree::{Tree, Value};
 use super::{Config, ConfigError, FlagValue, LogFormat, load, web3signer};
 use consigner_api::FollowerRequests;
@@ -285,11 +285,4 @@ fn forget_lines(tree: &mut Tree) {
         Value::Map(entries) => entries.iter_mut().for_each(|(_, value)| forget_lines(value)),
         Value::Null | Value::Text(_) => {}
     }
-}
-
-#[test]
-fn the_nearest_word_is_near() {
-    let known = ["listen", "enabled", "host-allowlist"];
-    assert_eq!(nearest("lsiten", known.into_iter()), Some("listen"));
-    assert_eq!(nearest("quite-different", known.into_iter()), None);
 }

@@ -69,14 +69,6 @@ pub fn is_section(path: &str) -> bool {
     KEYS.iter().any(|key| key.path.strip_prefix(path).is_some_and(|rest| rest.starts_with('.')))
 }
 
-/// The known word that is nearest to `word`, if it is near enough to be a typo.
-#[must_use]
-pub fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let limit = (word.chars().count() / 3).max(2);
-    let (distance, nearest) = known.map(|candidate| (strsim::levenshtein(word, candidate), candidate)).min()?;
-    (distance <= limit).then_some(nearest)
-}
-
 impl Key {
     /// The environment variable that overrides the file: `CONSIGNER_API_TLS_CERT`.
     #[must_use]

@@ -4,9 +4,10 @@
 
 use super::options::{self, COMMANDS, Meaning, Opt, Shape};
 use crate::config::error::{Origin, Problem};
-use crate::config::keys::{self, KEYS, nearest};
+use crate::config::keys::{self, KEYS};
 use crate::config::tree::{Tree, Value};
 use crate::config::values;
+use consigner_rules::nearest::nearest;
 use std::ffi::OsString;
 use std::fmt;
 use std::path::{Path, PathBuf};

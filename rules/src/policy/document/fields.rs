@@ -1,6 +1,6 @@
 //! Typed access to the YAML tree, with an error message for each mismatch.
 
-use super::nearest::nearest;
+use crate::nearest::nearest;
 use crate::policy::check_name;
 use crate::text::quoted;
 use crate::yaml::{At, Entry, Node, Value, YamlError};

@@ -9,7 +9,6 @@
 
 mod clients;
 mod fields;
-mod nearest;
 mod network;
 #[cfg(test)]
 mod round_trip_tests;

@@ -7,35 +7,16 @@ const WORD_CHARS_MAX: usize = 64;
 const CANDIDATES_MAX: usize = 1_024;
 
 /// The known word closest to `word`, ignoring case, if it is close enough to be a typo.
-pub(super) fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
-    let word: Vec<char> = word.to_lowercase().chars().take(WORD_CHARS_MAX).collect();
-    let limit = (word.len() / 3).max(2);
+#[must_use]
+pub fn nearest<'a>(word: &str, known: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let word: String = word.to_lowercase().chars().take(WORD_CHARS_MAX).collect();
+    let limit = (word.chars().count() / 3).max(2);
     known
         .take(CANDIDATES_MAX)
-        .map(|candidate| (distance(&word, &candidate.to_lowercase()), candidate))
+        .map(|candidate| (strsim::levenshtein(&word, &candidate.to_lowercase()), candidate))
         .min()
         .filter(|(far, _)| *far <= limit)
         .map(|(_, candidate)| candidate)
-}
-
-/// Levenshtein distance over characters.
-fn distance(left: &[char], right: &str) -> usize {
-    let right: Vec<char> = right.chars().collect();
-    let mut row: Vec<usize> = (0..=right.len()).collect();
-    for (index, from) in left.iter().enumerate() {
-        let mut diagonal = index;
-        let mut before = index + 1;
-        if let Some(first) = row.first_mut() {
-            *first = before;
-        }
-        for (cell, to) in row.iter_mut().skip(1).zip(&right) {
-            let substituted = diagonal + usize::from(from != to);
-            diagonal = *cell;
-            before = substituted.min(before + 1).min(diagonal + 1);
-            *cell = before;
-        }
-    }
-    row.last().copied().unwrap_or(left.len())
 }
 
 #[cfg(test)]
