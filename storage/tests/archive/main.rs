@@ -3,13 +3,20 @@
 #![cfg(feature = "postgres")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
+#[path = "../support/mod.rs"]
+mod support;
+
 mod common;
 mod connect;
 mod grants;
+mod keys;
+mod life;
 mod migrate;
 mod overlap;
+mod read;
 mod server;
-#[path = "../support/mod.rs"]
-mod support;
+mod tamper;
 mod trouble;
+mod verify;
+mod views;
 mod write;

@@ -1,7 +1,5 @@
 //! The data directory: fresh, ours, or refused (S5).
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc;

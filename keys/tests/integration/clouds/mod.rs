@@ -17,7 +17,7 @@ use std::error::Error as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// In the child, the address of the mock. In the parent `None`, after the child has passed.
-fn child(test: &str, mock: &Fake, variables: &[(&str, &str)]) -> Option<String> {
+fn child(mock: &Fake, variables: &[(&str, &str)]) -> Option<String> {
     let address = mock.address();
     let empty = tempfile::tempdir().unwrap();
     let mut environment = vec![
@@ -33,7 +33,7 @@ fn child(test: &str, mock: &Fake, variables: &[(&str, &str)]) -> Option<String> 
         ("GOOGLE_APPLICATION_CREDENTIALS", ""),
     ];
     environment.extend(variables);
-    in_child(&format!("clouds::{test}"), &environment).then(|| std::env::var("AZURE_AUTHORITY_HOST").unwrap())
+    in_child(&environment).then(|| std::env::var("AZURE_AUTHORITY_HOST").unwrap())
 }
 
 fn healthy() -> Fake {
@@ -96,7 +96,7 @@ async fn expect(candidates: Vec<Candidate>, expected: &[(&str, &str)]) {
 #[tokio::test]
 async fn a_vault_is_read_page_by_page_with_one_login() {
     let mock = healthy();
-    let Some(address) = child("a_vault_is_read_page_by_page_with_one_login", &mock, &[]) else {
+    let Some(address) = child(&mock, &[]) else {
         assert!(mock.requests().iter().all(|request| !request.path.contains("untagged")));
         return assert_eq!(logins(&mock).len(), 1);
     };
@@ -117,7 +117,7 @@ async fn a_vault_is_read_page_by_page_with_one_login() {
 #[tokio::test]
 async fn a_project_is_read_page_by_page_with_one_login() {
     let mock = healthy();
-    let Some(address) = child("a_project_is_read_page_by_page_with_one_login", &mock, &[]) else {
+    let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len(), 1);
     };
     let expected = [
@@ -137,7 +137,7 @@ async fn a_project_is_read_page_by_page_with_one_login() {
 #[tokio::test]
 async fn key_files_share_their_logins_also_a_refused_one() {
     let mock = healthy();
-    let Some(address) = child("key_files_share_their_logins_also_a_refused_one", &mock, &[]) else {
+    let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len(), 3);
     };
     let azure =
@@ -165,8 +165,7 @@ async fn key_files_share_their_logins_also_a_refused_one() {
 #[tokio::test]
 async fn a_key_file_takes_only_its_own_credentials_to_an_address_of_its_choice() {
     let mock = healthy();
-    let test = "a_key_file_takes_only_its_own_credentials_to_an_address_of_its_choice";
-    let Some(address) = child(test, &mock, &[]) else {
+    let Some(address) = child(&mock, &[]) else {
         let [login] = logins(&mock).try_into().unwrap();
         return assert!(login.path.starts_with("/own/"), "{login:?}");
     };
@@ -210,7 +209,7 @@ async fn every_login_of_azure_is_as_microsoft_describes_it() {
         ),
     ] {
         let variables = [variables, &[("MODE", mode)]].concat();
-        if let Some(address) = child("every_login_of_azure_is_as_microsoft_describes_it", &mock, &variables) {
+        if let Some(address) = child(&mock, &variables) {
             let mut source = azure(&address);
             source.vault.auth_mode = AzureAuthMode::named(&std::env::var("MODE").unwrap()).unwrap();
             source.vault.client_secret = std::env::var_os("SECRET_FILE").map(|file| ClientSecret::File(file.into()));
@@ -223,7 +222,6 @@ async fn every_login_of_azure_is_as_microsoft_describes_it() {
 
 #[tokio::test]
 async fn both_kinds_of_googles_credential_files_log_in() {
-    let test = "both_kinds_of_googles_credential_files_log_in";
     let key = rcgen::KeyPair::generate_for(&rcgen::PKCS_RSA_SHA256).unwrap();
     let public = key.public_key_raw().to_vec();
     let mock = Fake::start(move |_, request| mock::answer(request, &public));
@@ -240,7 +238,7 @@ async fn both_kinds_of_googles_credential_files_log_in() {
     for (mut credentials, asked) in [(account, "assertion="), (user, "refresh_token=")] {
         credentials["token_uri"] = json!(format!("{}/token", mock.address()));
         std::fs::write(&path, credentials.to_string()).unwrap();
-        if let Some(address) = child(test, &mock, &[("GOOGLE_APPLICATION_CREDENTIALS", path.to_str().unwrap())]) {
+        if let Some(address) = child(&mock, &[("GOOGLE_APPLICATION_CREDENTIALS", path.to_str().unwrap())]) {
             return assert_eq!(gcp(&address).read().await.unwrap().len(), 9);
         }
         assert!(logins(&mock).pop().unwrap().body.contains(asked));
@@ -257,7 +255,7 @@ async fn throttling_an_outage_and_a_revoked_token_are_outlasted() {
         _ if request.path.contains("/one") && !is_revoked.swap(true, Ordering::SeqCst) => reply(401, &json!({})),
         _ => mock::answer(request, &[]),
     });
-    let Some(address) = child("throttling_an_outage_and_a_revoked_token_are_outlasted", &mock, &[]) else {
+    let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len(), 3);
     };
     let candidates = azure(&address).read().await.unwrap();
@@ -272,7 +270,7 @@ async fn a_secret_that_is_slow_to_come_holds_up_no_other() {
         let is_held_back = request.path.contains("/one") && !is_last_read.load(Ordering::SeqCst);
         if is_held_back { reply(429, &json!({})) } else { mock::answer(request, &[]) }
     });
-    let Some(address) = child("a_secret_that_is_slow_to_come_holds_up_no_other", &mock, &[]) else {
+    let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len(), 1);
     };
     let candidates = GcpSecretsSource { filter: None, ..gcp(&address) }.read().await.unwrap();
@@ -285,7 +283,7 @@ async fn a_token_at_its_end_is_not_used_again() {
         true => reply(200, &json!({"access_token": TOKEN, "expires_in": "0"})),
         false => mock::answer(request, &[]),
     });
-    let Some(address) = child("a_token_at_its_end_is_not_used_again", &mock, &[]) else {
+    let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len() * 2, mock.requests().len());
     };
     assert_eq!(gcp(&address).read().await.unwrap().len(), 9);
@@ -304,7 +302,7 @@ async fn a_list_that_goes_wrong_says_how_and_the_token_goes_nowhere_else() {
         "empty" => reply(200, &json!({})),
         _ => mock::answer(request, &[]),
     });
-    let Some(address) = child("a_list_that_goes_wrong_says_how_and_the_token_goes_nowhere_else", &mock, &[]) else {
+    let Some(address) = child(&mock, &[]) else {
         assert_eq!(mock.requests().iter().filter(|request| request.path.starts_with("/rejects")).count(), 2);
         return assert!(elsewhere.requests().is_empty());
     };

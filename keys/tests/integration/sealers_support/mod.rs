@@ -1,18 +1,10 @@
 //! Helpers for the tests of sealers and remote sources: servers that live as long as a test, and child processes with
 //! their own environment.
-#![allow(
-    dead_code,
-    clippy::unwrap_used,
-    clippy::expect_used,
-    clippy::panic,
-    clippy::print_stderr,
-    reason = "tests; not every test uses all of it"
-)]
 
 #[cfg(feature = "vault")]
 pub mod bao;
 pub mod fake;
-#[path = "../../../raft/tests/support/ports.rs"]
+#[path = "../../../../raft/tests/support/ports.rs"]
 mod ports;
 
 use consigner_rules::primitives::ClusterId;
@@ -34,7 +26,6 @@ const CHILD: &str = "CONSIGNER_TEST_CHILD";
 /// A server process that ends with the test.
 pub struct Component {
     child: Child,
-    pub port: u16,
     /// Its home, with its log.
     pub folder: tempfile::TempDir,
 }
@@ -54,7 +45,7 @@ impl Component {
         let mut command = Command::new(program);
         command.args(arguments).env("HOME", folder.path()).env_remove("VAULT_TOKEN").stdin(Stdio::null());
         let child = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
-        let component = Self { child, port, folder };
+        let component = Self { child, folder };
         component.wait_until("it listens", || std::net::TcpStream::connect(("127.0.0.1", port)).is_ok());
         component
     }
@@ -88,13 +79,15 @@ pub fn component(variable: &str, name: &str) -> Option<PathBuf> {
     found
 }
 
-/// Whether this is the child process of the test `name`. If not, runs the test again in a child with the given
-/// environment and nothing else of AWS or Vault in it, and requires that it passes: the environment of this process is
-/// not ours to change.
-pub fn in_child<K: AsRef<OsStr>, V: AsRef<OsStr>>(name: &str, environment: &[(K, V)]) -> bool {
+/// Whether this is a child process. If not, runs the calling test again in a child with the given environment and
+/// nothing else of AWS or Vault in it, and requires that it passes: tests share this process's environment.
+pub fn in_child<K: AsRef<OsStr>, V: AsRef<OsStr>>(environment: &[(K, V)]) -> bool {
     if std::env::var_os(CHILD).is_some() {
         return true;
     }
+    // The harness names each test's thread after the test.
+    let thread = std::thread::current();
+    let name = thread.name().unwrap();
     let mut command = Command::new(std::env::current_exe().unwrap());
     command.args([name, "--exact", "--nocapture"]);
     for (variable, _) in std::env::vars_os() {
@@ -105,8 +98,9 @@ pub fn in_child<K: AsRef<OsStr>, V: AsRef<OsStr>>(name: &str, environment: &[(K,
     }
     command.env("AWS_EC2_METADATA_DISABLED", "true");
     command.env(CHILD, "1").envs(environment.iter().map(|(key, value)| (key, value)));
-    let status = command.status().unwrap();
-    assert!(status.success(), "the child process of {name} failed");
+    let output = command.stderr(Stdio::inherit()).output().unwrap();
+    let summary = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && summary.contains(" 1 passed;"), "the child process of {name} failed: {summary}");
     false
 }
 

@@ -1,8 +1,6 @@
 //! Loading candidates: known keys are not decrypted, duplicates are decrypted once, and failures do not stop the run.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
-mod support;
-
+use crate::support::{keystore, load_all};
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{DecryptPool, Keystore, Password};
 use consigner_keys::source::{
@@ -13,7 +11,6 @@ use futures::FutureExt;
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Duration;
-use support::{keystore, load_all};
 
 fn candidate(origin: &str, index: u64, password: &str) -> Candidate {
     let keystore = Box::new(keystore(index, "right"));

@@ -1,7 +1,5 @@
 //! The log on the machine's own file system, with the sizes it is shipped with.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

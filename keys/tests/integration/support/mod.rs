@@ -1,5 +1,4 @@
 //! Helpers for the keystore tests.
-#![allow(dead_code, clippy::unwrap_used, clippy::print_stderr, reason = "tests; not every test uses all of it")]
 
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;

@@ -1,7 +1,5 @@
 //! Snapshots survive crashes, and damaged ones are never served.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use std::path::Path;
 use std::sync::Arc;
 

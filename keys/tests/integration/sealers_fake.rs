@@ -1,17 +1,11 @@
 //! Sealers against servers that fail on purpose: refusals, throttling, outages, silence, nonsense.
-#![cfg(all(feature = "aws", feature = "vault"))]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
-#[cfg(all(feature = "azure", feature = "gcp"))]
-mod clouds;
-mod sealers_support;
-
+use crate::sealers_support::fake::{Fake, Reply, Request};
+use crate::sealers_support::{CLUSTER, in_child};
 use consigner_keys::remote::{AwsConfig, Failure, VaultAuth, VaultConfig};
 use consigner_keys::sealing::UnwrapError;
 use consigner_keys::{AwsKmsConfig, AwsKmsSealer, Sealer, SealerError, VaultTransitConfig, VaultTransitSealer};
 use consigner_rules::command::DataKey;
-use sealers_support::fake::{Fake, Reply};
-use sealers_support::{CLUSTER, in_child};
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -71,7 +65,7 @@ fn failure(result: Result<(DataKey, consigner_keys::PlainDataKey), SealerError>)
 
 #[tokio::test]
 async fn kms_refusals_name_call_key_and_cure_and_are_not_repeated() {
-    if !in_child("kms_refusals_name_call_key_and_cure_and_are_not_repeated", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let cases = [
@@ -98,7 +92,7 @@ async fn kms_refusals_name_call_key_and_cure_and_are_not_repeated() {
 
 #[tokio::test]
 async fn kms_throttling_and_hiccups_pass() {
-    if !in_child("kms_throttling_and_hiccups_pass", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     for code in ["ThrottlingException", "KMSInternalException", "KeyUnavailableException", "DependencyTimeoutException"]
@@ -114,7 +108,7 @@ async fn kms_throttling_and_hiccups_pass() {
 
 #[tokio::test]
 async fn the_encryption_context_names_cluster_and_data_key() {
-    if !in_child("the_encryption_context_names_cluster_and_data_key", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let server = Fake::start(|_, request| {
@@ -143,7 +137,7 @@ async fn the_encryption_context_names_cluster_and_data_key() {
 
 #[tokio::test]
 async fn a_kms_that_fails_opens_the_circuit() {
-    if !in_child("a_kms_that_fails_opens_the_circuit", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let server = Fake::start(|_, _| Reply::Text(500, "<html>down</html>".into()));
@@ -162,7 +156,7 @@ async fn a_kms_that_fails_opens_the_circuit() {
 /// The clock is paused: whenever all tasks wait, it jumps to the next deadline.
 #[tokio::test(start_paused = true)]
 async fn a_kms_that_says_nothing_costs_bounded_time() {
-    if !in_child("a_kms_that_says_nothing_costs_bounded_time", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let server = Fake::start(|_, _| Reply::Silence);
@@ -176,7 +170,7 @@ async fn a_kms_that_says_nothing_costs_bounded_time() {
 
 #[tokio::test]
 async fn an_unreachable_kms_is_named() {
-    if !in_child("an_unreachable_kms_is_named", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let address = {
@@ -192,7 +186,7 @@ async fn an_unreachable_kms_is_named() {
 
 #[tokio::test]
 async fn answers_of_kms_that_make_no_sense_are_not_trusted() {
-    if !in_child("answers_of_kms_that_make_no_sense_are_not_trusted", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let replies = [
@@ -215,7 +209,7 @@ async fn answers_of_kms_that_make_no_sense_are_not_trusted() {
 
 #[tokio::test]
 async fn a_foreign_blob_is_damage_and_not_an_outage() {
-    if !in_child("a_foreign_blob_is_damage_and_not_an_outage", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     for code in ["InvalidCiphertextException", "IncorrectKeyException"] {
@@ -334,7 +328,7 @@ async fn the_token_travels_in_its_header_alone() {
 
 #[tokio::test]
 async fn a_service_that_asks_for_a_long_pause_is_left_alone() {
-    if !in_child("a_service_that_asks_for_a_long_pause_is_left_alone", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let aws = Fake::start(|_, _| Reply::Later(400, r#"{"__type":"ThrottlingException","message":"quota"}"#.into(), 60));
@@ -367,14 +361,14 @@ fn regional_kms() -> Fake {
 }
 
 /// The region that a request is signed for.
-fn region_of(request: &sealers_support::fake::Request) -> String {
+fn region_of(request: &Request) -> String {
     let signature = request.headers.iter().find(|header| header.starts_with("authorization:")).unwrap();
     signature.split('/').nth(2).unwrap().to_owned()
 }
 
 #[tokio::test]
 async fn replicas_of_a_multi_region_key_are_one_key() {
-    if !in_child("replicas_of_a_multi_region_key_are_one_key", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let server = regional_kms();

@@ -1,7 +1,5 @@
 //! The state store: exactly what was there at a clean stop, or a rebuild; never something in between (S3).
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use std::fs;
 use std::path::Path;
 

@@ -1,12 +1,9 @@
 //! Keystores that are damaged, dangerous or something else: each is refused with the field and the reason.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod support;
-
+use crate::support::{document, keystore, parse};
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{KEYSTORE_BYTES_MAX, Kdf, Keystore, KeystoreError, Password};
 use serde_json::{Value, json};
-use support::{document, keystore, parse};
 
 fn message(document: &Value) -> String {
     parse(document).unwrap_err().to_string()

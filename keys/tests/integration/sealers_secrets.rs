@@ -1,15 +1,11 @@
 //! S7 for key services: at the most talkative log level, no log line, error or Debug form shows a token, a credential or
 //! a data key.
-#![cfg(all(feature = "aws", feature = "vault"))]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
-mod sealers_support;
-
+use crate::sealers_support::fake::{Fake, Reply, Request};
+use crate::sealers_support::{CLUSTER, in_child};
 use consigner_keys::remote::{AwsConfig, VaultAuth, VaultConfig};
 use consigner_keys::source::{AwsSecretsSource, VaultKvSource};
 use consigner_keys::{AwsKmsConfig, AwsKmsSealer, Sealer, VaultTransitConfig, VaultTransitSealer};
-use sealers_support::fake::{Fake, Reply, Request};
-use sealers_support::{CLUSTER, in_child};
 use std::io::Write;
 use std::sync::{Arc, Mutex};
 use zeroize::Zeroizing;
@@ -85,7 +81,7 @@ fn vault_answer(request: &Request) -> Reply {
 async fn nothing_that_is_said_shows_a_secret() {
     let environment =
         [("AWS_ACCESS_KEY_ID", "AKIATEST"), ("AWS_SECRET_ACCESS_KEY", ACCESS_SECRET), ("AWS_SESSION_TOKEN", SESSION)];
-    if !in_child("nothing_that_is_said_shows_a_secret", &environment) {
+    if !in_child(&environment) {
         return;
     }
     let log = Log::default();

@@ -1,17 +1,13 @@
 //! The KMS sealer against a real KMS API (moto): wrapping, opening, moved aliases, and the standard chain of credentials.
-#![cfg(feature = "aws")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
-mod sealers_support;
-
+use crate::sealers_support::fake::{Fake, Reply};
+use crate::sealers_support::{CLUSTER, Component, OTHER_CLUSTER, component, free_port, in_child, until};
 use aws_config::{BehaviorVersion, Region};
 use consigner_keys::development::interop_secret;
 use consigner_keys::remote::{AwsConfig, Failure};
 use consigner_keys::sealing::UnwrapError;
 use consigner_keys::{AwsKmsConfig, AwsKmsSealer, Sealer, SealerError, seal, unseal};
 use consigner_rules::command::DataKey;
-use sealers_support::fake::{Fake, Reply};
-use sealers_support::{CLUSTER, Component, OTHER_CLUSTER, component, free_port, in_child, until};
 use std::ffi::OsString;
 use std::fs;
 
@@ -78,7 +74,7 @@ fn call_failure(error: &SealerError) -> Failure {
 
 #[tokio::test]
 async fn kms_wraps_and_opens_data_keys() {
-    if !in_child("kms_wraps_and_opens_data_keys", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let Some(moto) = moto() else { return };
@@ -99,7 +95,7 @@ async fn kms_wraps_and_opens_data_keys() {
 
 #[tokio::test]
 async fn a_record_of_another_cluster_or_data_key_does_not_open() {
-    if !in_child("a_record_of_another_cluster_or_data_key_does_not_open", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let Some(moto) = moto() else { return };
@@ -141,7 +137,7 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
 
 #[tokio::test]
 async fn a_moved_alias_makes_data_keys_old_but_they_open() {
-    if !in_child("a_moved_alias_makes_data_keys_old_but_they_open", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let Some(moto) = moto() else { return };
@@ -167,7 +163,7 @@ async fn a_moved_alias_makes_data_keys_old_but_they_open() {
 
 #[tokio::test]
 async fn a_key_that_is_not_there_is_not_found() {
-    if !in_child("a_key_that_is_not_there_is_not_found", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let Some(moto) = moto() else { return };
@@ -189,7 +185,7 @@ async fn generates(address: &str, profile: Option<&str>) -> Result<(), SealerErr
 const ADDRESS: &str = "CONSIGNER_TEST_MOTO";
 
 /// Runs a test of credentials in a child that knows where moto is.
-fn with_moto(name: &str, environment: &[(&str, OsString)]) -> Option<String> {
+fn with_moto(environment: &[(&str, OsString)]) -> Option<String> {
     if let Ok(address) = std::env::var(ADDRESS) {
         return Some(address);
     }
@@ -200,7 +196,7 @@ fn with_moto(name: &str, environment: &[(&str, OsString)]) -> Option<String> {
         all.retain(|(known, _)| known != variable);
         all.push((variable, value.into()));
     }
-    in_child(name, &all);
+    in_child(&all);
     None
 }
 
@@ -213,7 +209,7 @@ async fn credentials_come_from_a_profile() {
         ("AWS_SHARED_CREDENTIALS_FILE", file.clone().into_os_string()),
         ("AWS_CONFIG_FILE", folder.path().join("none").into_os_string()),
     ];
-    let Some(address) = with_moto("credentials_come_from_a_profile", &environment) else { return };
+    let Some(address) = with_moto(&environment) else { return };
     generates(&address, Some("signer")).await.unwrap();
     let error = generates(&address, None).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::Unauthenticated, "{error}");
@@ -232,7 +228,7 @@ async fn credentials_come_from_a_web_identity() {
         ("AWS_ENDPOINT_URL_STS", "{moto}".into()),
         ("HOME", folder.path().as_os_str().to_owned()),
     ];
-    let Some(address) = with_moto("credentials_come_from_a_web_identity", &environment) else { return };
+    let Some(address) = with_moto(&environment) else { return };
     generates(&address, None).await.unwrap();
 }
 
@@ -255,8 +251,7 @@ async fn credentials_come_from_the_instance_role() {
         ("AWS_EC2_METADATA_SERVICE_ENDPOINT", metadata.address().into()),
         ("HOME", folder.path().as_os_str().to_owned()),
     ];
-    let name = "credentials_come_from_the_instance_role";
-    let Some(address) = with_moto(name, &environment) else {
+    let Some(address) = with_moto(&environment) else {
         let asked = metadata.requests().iter().any(|request| request.path.ends_with("/signer"));
         assert!(asked || component("CONSIGNER_MOTO", "moto_server").is_none());
         return;
@@ -267,8 +262,7 @@ async fn credentials_come_from_the_instance_role() {
 #[tokio::test]
 async fn without_credentials_the_error_says_where_they_are_looked_for() {
     let folder = tempfile::tempdir().unwrap();
-    let name = "without_credentials_the_error_says_where_they_are_looked_for";
-    let Some(address) = with_moto(name, &[("HOME", folder.path().as_os_str().to_owned())]) else { return };
+    let Some(address) = with_moto(&[("HOME", folder.path().as_os_str().to_owned())]) else { return };
     let error = generates(&address, None).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::Unauthenticated, "{error}");
     assert!(error.to_string().contains("environment, profile, web identity (IRSA)"), "{error}");
@@ -279,7 +273,7 @@ async fn without_credentials_the_error_says_where_they_are_looked_for() {
 async fn without_a_region_there_is_no_sealer() {
     let folder = tempfile::tempdir().unwrap();
     let environment = [("AWS_EC2_METADATA_DISABLED", "true".into()), ("HOME", folder.path().as_os_str().to_owned())];
-    if !in_child("without_a_region_there_is_no_sealer", &environment) {
+    if !in_child(&environment) {
         return;
     }
     let config = AwsKmsConfig { key_id: "alias/x".into(), aws: AwsConfig::default() };
@@ -291,7 +285,7 @@ async fn without_a_region_there_is_no_sealer() {
 #[tokio::test]
 async fn a_key_is_asked_for_in_the_region_of_its_arn() {
     let environment = [KEYS[0], KEYS[1], ("AWS_REGION", "eu-west-1")];
-    if !in_child("a_key_is_asked_for_in_the_region_of_its_arn", &environment) {
+    if !in_child(&environment) {
         return;
     }
     let Some(moto) = moto() else { return };
@@ -308,12 +302,12 @@ async fn a_key_is_asked_for_in_the_region_of_its_arn() {
 }
 
 /// The home of a child process whose credentials can only come from files in it; `None` in the parent.
-fn with_home(name: &str, more: &[(&str, String)]) -> Option<std::path::PathBuf> {
+fn with_home(more: &[(&str, String)]) -> Option<std::path::PathBuf> {
     let home = tempfile::tempdir().unwrap();
     let mut environment = vec![("HOME", home.path().display().to_string())];
     environment.extend_from_slice(more);
     fs::create_dir_all(home.path().join(".aws/sso/cache")).unwrap();
-    in_child(name, &environment).then(|| std::env::var_os("HOME").unwrap().into())
+    in_child(&environment).then(|| std::env::var_os("HOME").unwrap().into())
 }
 
 /// A KMS that accepts the access key that the returned lock holds.
@@ -342,7 +336,7 @@ async fn tries(sealer: &AwsKmsSealer) -> Result<(), String> {
 
 #[tokio::test]
 async fn a_mended_profile_and_rotated_keys_count_without_a_restart() {
-    let Some(home) = with_home("a_mended_profile_and_rotated_keys_count_without_a_restart", &[]) else { return };
+    let Some(home) = with_home(&[]) else { return };
     let profile = |name: &str, key: &str| {
         let text = format!("[{name}]\naws_access_key_id = {key}\naws_secret_access_key = secret\n");
         fs::write(home.join(".aws/credentials"), text).unwrap();
@@ -364,7 +358,7 @@ async fn a_mended_profile_and_rotated_keys_count_without_a_restart() {
 
 #[tokio::test]
 async fn credentials_come_from_a_process_and_again_before_they_expire() {
-    let Some(home) = with_home("credentials_come_from_a_process_and_again_before_they_expire", &[]) else { return };
+    let Some(home) = with_home(&[]) else { return };
     let answer = home.join("answer.json");
     let runs = home.join("runs");
     let process = format!("echo >> {} && cat {}", runs.display(), answer.display());
@@ -401,7 +395,7 @@ async fn credentials_come_from_an_sso_login() {
     });
     let endpoints = ["AWS_ENDPOINT_URL_SSO", "AWS_ENDPOINT_URL_SSO_OIDC", "AWS_ENDPOINT_URL_STS"]
         .map(|name| (name, portal.address()));
-    let Some(home) = with_home("credentials_come_from_an_sso_login", &endpoints) else { return };
+    let Some(home) = with_home(&endpoints) else { return };
     let config = "[profile laptop]\nsso_session = admin\nsso_account_id = 111122223333\nsso_role_name = signer\n\
                   [sso-session admin]\nsso_region = us-east-1\nsso_start_url = https://sso.invalid/start\n";
     fs::write(home.join(".aws/config"), config).unwrap();

@@ -1,8 +1,6 @@
 //! Web3Signer's key configuration files.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
-mod support;
-
+use crate::support::{keystore, name, write};
 use consigner_keys::development::interop_secret;
 use consigner_keys::source::{
     Candidate, KeyConfigSource, Material, RemoteSecret, VaultSecretAuth, VaultSecretSpec, Warning,
@@ -11,7 +9,6 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use support::{keystore, name, write};
 
 /// Interop key 0.
 const SECRET: &str = "25295f0d1d592a90b333e26e85149708208e9f8e8bc18f6c77bd62f8ad7a6866";

@@ -1,14 +1,10 @@
 //! Keys in a real KV engine (OpenBao): everything below a folder, one secret by path, and the errors.
-#![cfg(feature = "vault")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
-mod sealers_support;
-
+use crate::sealers_support::bao::Bao;
 use consigner_keys::remote::{VaultAuth, VaultConfig};
 use consigner_keys::source::{RemoteSecret, VaultKvSource, VaultSecretAuth, VaultSecretSpec, fetcher};
 use consigner_keys::{Candidate, Material, SecretKey, SourceError};
 use consigner_rules::PublicKey;
-use sealers_support::bao::Bao;
 use std::collections::BTreeSet;
 use std::ops::Add as _;
 use std::time::Duration;

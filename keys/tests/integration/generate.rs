@@ -1,8 +1,6 @@
 //! New keys: from a mnemonic to keystores, deposits and files.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
-mod support;
-
+use crate::support::{WEAK, same};
 use consigner_keys::generate::{
     AMOUNT_GWEI_DEFAULT, Address, AddressError, DepositData, DepositTerms, Mnemonic, Seed, WithdrawalCredentials,
     deposit_data_file_name, deposit_data_json, keystore_file_name, write_private,
@@ -15,7 +13,6 @@ use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use support::{WEAK, same};
 
 /// The words of 256 bits of zeros.
 fn mnemonic() -> Mnemonic {

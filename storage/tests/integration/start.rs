@@ -1,7 +1,5 @@
 //! A table of consistent and inconsistent positions of log, snapshot and state.
 
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
-
 use consigner_storage::{LogPosition, StartFacts, StartRefusal, check_start};
 
 fn at(index: u64) -> Option<LogPosition> {

@@ -1,5 +1,4 @@
 //! S7: no secret appears in the `Debug` output of a public type, or in any error.
-#![allow(clippy::unwrap_used, reason = "tests")]
 
 use consigner_keys::development::{ReferenceSigner, interop_secret};
 use consigner_keys::{BadSecret, Keyring, KeyringOptions, LocalSealer, SecretKey, SignError, seal, unseal};

@@ -1,8 +1,6 @@
 //! The keystore directories of every client, and malformed ones.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
-mod support;
-
+use crate::support::{keystore, load_all, name, utf16, vectors, write};
 use consigner_keys::keystore::DecryptPool;
 use consigner_keys::source::{Candidate, DirectorySource, Material, Outcome, Passwords, SourceError, Warning};
 use consigner_rules::PublicKey;
@@ -13,7 +11,6 @@ use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, SystemTime};
-use support::{keystore, load_all, name, utf16, vectors, write};
 
 fn source(keystores: impl Into<PathBuf>, passwords: Passwords) -> DirectorySource {
     DirectorySource { keystores: keystores.into(), passwords }

@@ -1,9 +1,7 @@
 //! Keys in a real Secrets Manager (moto): in bulk by names and tags, several in a secret, one by name.
-#![cfg(feature = "aws")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
-mod sealers_support;
-
+use crate::sealers_support::fake::{Fake, Reply};
+use crate::sealers_support::{Component, component, free_port, in_child};
 use aws_config::{BehaviorVersion, Region};
 use aws_sdk_kms::config::Credentials;
 use aws_sdk_secretsmanager::primitives::Blob;
@@ -12,8 +10,6 @@ use consigner_keys::remote::AwsConfig;
 use consigner_keys::source::{AwsSecretCredentials, AwsSecretSpec, AwsSecretsSource, RemoteSecret, fetcher};
 use consigner_keys::{Candidate, Material, SecretKey, SourceError};
 use consigner_rules::PublicKey;
-use sealers_support::fake::{Fake, Reply};
-use sealers_support::{Component, component, free_port, in_child};
 use std::collections::BTreeSet;
 
 const REGION: &str = "us-east-1";
@@ -83,7 +79,7 @@ fn errors(candidates: Vec<Candidate>) -> Vec<(String, SourceError)> {
 
 #[tokio::test]
 async fn secrets_are_found_by_name_and_tags_and_hold_one_or_many_keys() {
-    if !in_child("secrets_are_found_by_name_and_tags_and_hold_one_or_many_keys", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let Some(moto) = moto() else { return };
@@ -110,7 +106,7 @@ async fn secrets_are_found_by_name_and_tags_and_hold_one_or_many_keys() {
 
 #[tokio::test]
 async fn more_secrets_than_a_page_are_all_found_and_bad_ones_do_not_stop_the_others() {
-    if !in_child("more_secrets_than_a_page_are_all_found_and_bad_ones_do_not_stop_the_others", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let Some(moto) = moto() else { return };
@@ -131,7 +127,7 @@ async fn more_secrets_than_a_page_are_all_found_and_bad_ones_do_not_stop_the_oth
 async fn one_secret_of_a_key_configuration_is_fetched_with_its_own_credentials() {
     // Without credentials in the environment.
     let none = [("AWS_EC2_METADATA_DISABLED", "true"), ("HOME", "/nonexistent")];
-    if !in_child("one_secret_of_a_key_configuration_is_fetched_with_its_own_credentials", &none) {
+    if !in_child(&none) {
         return;
     }
     let Some(moto) = moto() else { return };
@@ -160,7 +156,7 @@ async fn one_secret_of_a_key_configuration_is_fetched_with_its_own_credentials()
 
 #[tokio::test]
 async fn without_the_right_to_fetch_many_at_once_secrets_are_fetched_one_by_one() {
-    if !in_child("without_the_right_to_fetch_many_at_once_secrets_are_fetched_one_by_one", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let server = Fake::start(|_, request| {
@@ -186,7 +182,7 @@ async fn without_the_right_to_fetch_many_at_once_secrets_are_fetched_one_by_one(
 
 #[tokio::test]
 async fn a_list_that_is_refused_is_an_error_of_the_whole_source() {
-    if !in_child("a_list_that_is_refused_is_an_error_of_the_whole_source", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let server = Fake::start(|_, _| Reply::Json(400, r#"{"__type":"AccessDeniedException","message":"no"}"#.into()));
@@ -198,7 +194,7 @@ async fn a_list_that_is_refused_is_an_error_of_the_whole_source() {
 
 #[tokio::test]
 async fn throttling_fails_no_secret() {
-    if !in_child("throttling_fails_no_secret", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let server = Fake::start(|number, request| {
@@ -222,7 +218,7 @@ async fn throttling_fails_no_secret() {
 
 #[tokio::test]
 async fn what_a_filter_cannot_hold_is_not_sent() {
-    if !in_child("what_a_filter_cannot_hold_is_not_sent", &KEYS) {
+    if !in_child(&KEYS) {
         return;
     }
     let server = Fake::start(|_, _| Reply::Json(200, r#"{"SecretList":[{"Name":"v/untagged"}]}"#.into()));

@@ -1,15 +1,12 @@
 //! EIP-2335 keystores: the official vectors, and round trips.
-#![allow(clippy::unwrap_used, clippy::panic, reason = "tests")]
 
-mod support;
-
+use crate::support::{ERC_PASSWORD, ERC_SECRET, WEAK, document, parse, same, utf16, vectors};
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{Kdf, Keystore, KeystoreError, Password};
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::fs;
-use support::{ERC_PASSWORD, ERC_SECRET, WEAK, document, parse, same, vectors};
 
 #[test]
 fn the_test_cases_of_erc_2335_open() {
@@ -91,7 +88,7 @@ fn a_keystore_may_be_saved_again_by_an_editor_or_a_script() {
     let plain = parse(&document).unwrap();
     document["version"] = json!("4");
     let marked = format!("\u{feff}{document:#}").replace('\n', "\r\n");
-    for bytes in [support::utf16(&marked), marked.into_bytes()] {
+    for bytes in [utf16(&marked), marked.into_bytes()] {
         assert_eq!(Keystore::parse(&bytes).unwrap(), plain);
         assert_eq!(Keystore::named_in(&bytes), plain.public_key());
     }

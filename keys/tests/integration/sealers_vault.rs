@@ -1,17 +1,13 @@
 //! The transit sealer against a real server (OpenBao): wrapping, opening, refusals, and every way to log in.
-#![cfg(feature = "vault")]
-#![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
-mod sealers_support;
-
+use crate::sealers_support::bao::{Bao, SIGNER_POLICY};
+use crate::sealers_support::fake::{Fake, Reply};
+use crate::sealers_support::{CLUSTER, OTHER_CLUSTER, in_child, until};
 use consigner_keys::development::interop_secret;
 use consigner_keys::remote::{Failure, VaultAuth, VaultConfig};
 use consigner_keys::sealing::UnwrapError;
 use consigner_keys::{Sealer, SealerError, VaultTransitConfig, VaultTransitSealer, seal, unseal};
 use consigner_rules::command::DataKey;
-use sealers_support::bao::{Bao, SIGNER_POLICY};
-use sealers_support::fake::{Fake, Reply};
-use sealers_support::{CLUSTER, OTHER_CLUSTER, in_child, until};
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -469,7 +465,7 @@ async fn a_key_that_is_missing_behind_or_soft_deleted_is_named_and_heals() {
 async fn the_configured_authority_suffices_on_a_system_without_any() {
     let empty = tempfile::tempdir().unwrap();
     let environment = [("SSL_CERT_FILE", Path::new("/dev/null")), ("SSL_CERT_DIR", empty.path())];
-    if !in_child("the_configured_authority_suffices_on_a_system_without_any", &environment) {
+    if !in_child(&environment) {
         return;
     }
     let Some(mut bao) = Bao::start_tls() else { return };
