@@ -83,7 +83,7 @@ impl Cluster {
 
     /// The last log index that a durable snapshot covers: entries up to it are never applied again.
     pub(crate) fn durable_index(&self) -> u64 {
-        let position = self.recovered(|recovered| recovered.snapshots.latest_info().and_then(|info| info.position));
+        let position = self.recovered(|recovered| recovered.snapshots.position());
         position.flatten().map_or(0, |position| position.index)
     }
 

@@ -8,6 +8,8 @@ use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
 
+use crate::identity::{ARCHIVE, LOG, SNAPSHOTS, STATE};
+
 /// The space of a file system, in bytes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DiskSpace {
@@ -65,10 +67,10 @@ pub fn data_use(dir: &Path) -> io::Result<DataUse> {
         let entry = entry?;
         let bytes = allocated(&entry.path())?;
         let part = match entry.file_name().to_str() {
-            Some(LOG_DIR) => &mut sums.log,
-            Some(STATE_DIR) => &mut sums.state,
-            Some(SNAPSHOTS_DIR) => &mut sums.snapshots,
-            Some(ARCHIVE_DIR) => &mut sums.archive,
+            Some(LOG) => &mut sums.log,
+            Some(STATE) => &mut sums.state,
+            Some(SNAPSHOTS) => &mut sums.snapshots,
+            Some(ARCHIVE) => &mut sums.archive,
             Some(_) | None => &mut sums.other,
         };
         *part = part.saturating_add(bytes);
@@ -108,10 +110,6 @@ impl DataUse {
 const FULL: u8 = 100;
 /// Unit of `st_blocks`, regardless of the file system's block size.
 const BLOCK: u64 = 512;
-const LOG_DIR: &str = "log";
-const STATE_DIR: &str = "state";
-const SNAPSHOTS_DIR: &str = "snapshots";
-const ARCHIVE_DIR: &str = "archive";
 
 #[cfg(test)]
 mod tests {

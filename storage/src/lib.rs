@@ -21,6 +21,7 @@ pub mod disk_space;
 pub mod identity;
 pub mod log;
 pub mod network;
+mod note;
 pub mod outbox;
 #[cfg(feature = "postgres")]
 mod postgres;
@@ -33,13 +34,14 @@ pub mod state;
 pub mod web3signer;
 
 pub use audit::{AuditError, AuditLog, AuditOptions, AuditStats};
-pub use boot::{Boot, Note, PeerBook};
+pub use boot::{Boot, PeerBook};
 pub use disk::{Disk, DiskFile, RealDisk, SimDisk};
 pub use disk_space::{DataUse, DiskSpace, SpaceProbe, data_use, disk_space};
-pub use identity::{DataDir, DataDirError, NodeIdentity, PastMarker, identity_of};
+pub use identity::{DataDir, NodeIdentity, PastMarker, identity_of};
 pub use log::{Done, FatalHook, LogPosition, Wal, WalError, WalOptions, WalStats};
+pub use note::Note;
 pub use outbox::{Outbox, OutboxError};
 pub use segments::{SegmentError, SegmentFault, SegmentReader, SegmentsReport, verify_segments};
-pub use snapshot::{SnapshotError, SnapshotInfo, SnapshotStore};
-pub use start::{StartFacts, StartRefusal, check_start};
+pub use snapshot::{SnapshotInfo, SnapshotStore};
+pub use start::{StartFacts, check_start};
 pub use state::{Loaded, Opened, StateError, StateStore, StateWrite};

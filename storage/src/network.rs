@@ -1,7 +1,7 @@
 //! `DIR/network`: the network for which a data directory has signed.
 
-use crate::boot::Note;
 use crate::disk::RealDisk;
+use crate::note::Note;
 use consigner_rules::network::NetworkSpec;
 use std::io;
 use std::path::Path;
@@ -13,10 +13,10 @@ fn note(dir: &Path) -> Note {
 
 /// Reads the recorded network; `None` until the node has been a member under a version that records it.
 pub fn read(dir: &Path) -> io::Result<Option<NetworkSpec>> {
-    Ok(note(dir).read()?.map(|body| serde_json::from_str(&body)).transpose()?)
+    note(dir).read_json()
 }
 
 /// Records the network, durably.
 pub fn write(dir: &Path, network: &NetworkSpec) -> io::Result<()> {
-    note(dir).write(&format!("{}\n", serde_json::to_string(network)?))
+    note(dir).write_json(network)
 }

@@ -2,7 +2,8 @@
 //!
 //! A missing or empty log ([`crate::DataDir`]) and damage inside it ([`crate::Wal`]) are refused earlier.
 
-use thiserror::Error;
+use consigner_base::bail;
+use consigner_base::error::Error;
 
 use crate::log::LogPosition;
 
@@ -23,82 +24,35 @@ pub struct StartFacts {
     pub state: Option<LogPosition>,
 }
 
-/// Why a node must not start. In every case it has to be replaced.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Error)]
-pub enum StartRefusal {
-    /// Entries are missing at the front of the log.
-    #[error("the log begins at index {first} although it was purged up to {purged:?}: entries are missing")]
-    GapAfterPurge {
-        /// Index of the first entry.
-        first: u64,
-        /// Index up to which it was purged.
-        purged: Option<u64>,
-    },
-    /// Purged entries are covered by neither snapshot nor state.
-    #[error("the log was purged up to {purged}, but snapshot ({snapshot:?}) and state ({state:?}) end before that")]
-    PurgedBeyondSnapshot {
-        /// Index up to which it was purged.
-        purged: u64,
-        /// Index the snapshot covers.
-        snapshot: Option<u64>,
-        /// Index the state has applied.
-        state: Option<u64>,
-    },
-    /// The state is ahead of the log, and no snapshot covers the difference.
-    #[error(
-        "the state has applied {state}, the log ends at {log:?} and the snapshot at {snapshot:?}: the log lost its end"
-    )]
-    StateAheadOfLog {
-        /// Index the state has applied.
-        state: u64,
-        /// Index of the newest entry.
-        log: Option<u64>,
-        /// Index the snapshot covers.
-        snapshot: Option<u64>,
-    },
-    /// The committed position is beyond the entries that the log holds.
-    #[error(
-        "index {committed} was committed, the log ends at {log:?} and the snapshot at {snapshot:?}: the log lost its end"
-    )]
-    CommittedAheadOfLog {
-        /// The committed index.
-        committed: u64,
-        /// Index of the newest entry.
-        log: Option<u64>,
-        /// Index the snapshot covers.
-        snapshot: Option<u64>,
-    },
-    /// Two parts hold different entries for one index.
-    #[error("{what} and another part disagree on index {index}: these are not parts of one node's history")]
-    Diverged {
-        /// The name of the part.
-        what: &'static str,
-        /// The index.
-        index: u64,
-    },
-}
-
-/// Checks that the parts are consistent; returns the first violation.
-pub fn check_start(facts: &StartFacts) -> Result<(), StartRefusal> {
+/// Checks that the parts are consistent. After a violation the node has to be replaced.
+pub fn check_start(facts: &StartFacts) -> Result<(), Error> {
     let index = |position: Option<LogPosition>| position.map(|position| position.index);
-    let (purged, snapshot, state, log) =
-        (index(facts.purged), index(facts.snapshot), index(facts.state), index(facts.log_last));
+    let purged = index(facts.purged);
+    let snapshot = index(facts.snapshot);
+    let state = index(facts.state);
+    let log = index(facts.log_last);
+    let shown = |index: Option<u64>| index.map_or_else(|| "none".to_owned(), |index| index.to_string());
+    let ends = format!(
+        "last indexes: purged {}, log {}, snapshot {}, state {}",
+        shown(purged),
+        shown(log),
+        shown(snapshot),
+        shown(state)
+    );
     if let Some(first) = index(facts.log_first)
         && purged.map_or(Some(0), |purged| purged.checked_add(1)) != Some(first)
     {
-        return Err(StartRefusal::GapAfterPurge { first, purged });
+        bail!("the log begins at index {first}, not right after the purged entries ({ends})");
     }
-    if let Some(purged) = purged
-        && snapshot.max(state).is_none_or(|covered| covered < purged)
-    {
-        return Err(StartRefusal::PurgedBeyondSnapshot { purged, snapshot, state });
+    if purged > snapshot.max(state) {
+        bail!("neither snapshot nor state covers the purged entries ({ends})");
     }
     let held = log.max(snapshot);
-    if let Some(state) = state.filter(|state| Some(*state) > held) {
-        return Err(StartRefusal::StateAheadOfLog { state, log, snapshot });
+    if state > held {
+        bail!("the log lost its end: the state is ahead of it ({ends})");
     }
     if let Some(committed) = index(facts.committed).filter(|committed| Some(*committed) > held) {
-        return Err(StartRefusal::CommittedAheadOfLog { committed, log, snapshot });
+        bail!("the log lost its end: index {committed} was committed ({ends})");
     }
     agree("the state", facts.state, facts)?;
     agree("the snapshot", facts.snapshot, facts)?;
@@ -107,9 +61,11 @@ pub fn check_start(facts: &StartFacts) -> Result<(), StartRefusal> {
 
 /// Committed positions with the same index must be equal. The end of the log is exempt: after a snapshot is installed,
 /// the log may hold a superseded entry until the purge.
-fn agree(what: &'static str, part: Option<LogPosition>, facts: &StartFacts) -> Result<(), StartRefusal> {
+fn agree(what: &'static str, part: Option<LogPosition>, facts: &StartFacts) -> Result<(), Error> {
     let Some(part) = part else { return Ok(()) };
     let known = [facts.purged, facts.snapshot, facts.state, facts.committed];
-    let other = known.iter().flatten().find(|known| known.index == part.index && **known != part);
-    other.map_or(Ok(()), |_| Err(StartRefusal::Diverged { what, index: part.index }))
+    if known.iter().flatten().any(|known| known.index == part.index && *known != part) {
+        bail!("{what} and another part disagree on index {}: they come from different histories", part.index);
+    }
+    Ok(())
 }

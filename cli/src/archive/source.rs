@@ -172,9 +172,10 @@ fn in_directory(dir: &Path, wanted: Option<ClusterId>) -> CommandResult<LocalArc
             Err(usage(format!("{} belongs to cluster {own}", dir.display())))
         }
         Ok(own) => Ok(LocalArchive { data_dir: Some(dir.to_owned()), dir: dir.join(SEGMENTS), ..copy(own) }),
-        Err(error) => wanted.filter(|_| dir.is_dir()).map(copy).ok_or_else(|| {
-            usage(format!("{}; for a copy of segments, name their cluster: --lineage CLUSTER_ID", one_line(&error)))
-        }),
+        Err(error) => wanted
+            .filter(|_| dir.is_dir())
+            .map(copy)
+            .ok_or_else(|| usage(format!("{error}; for a copy of segments, name their cluster: --lineage CLUSTER_ID"))),
     }
 }
 

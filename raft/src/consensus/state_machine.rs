@@ -374,7 +374,11 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn get_current_snapshot(&mut self) -> Result<Option<Snapshot>, StorageError> {
-        let latest = self.parts.snapshots.latest().map_err(|error| StorageIOError::read_snapshot(None, &error))?;
+        let latest = self
+            .parts
+            .snapshots
+            .latest()
+            .map_err(|error| StorageIOError::read_snapshot(None, AnyError::error(error)))?;
         let Some(found) = latest else { return Ok(None) };
         let meta = codec::decode(&found.meta).map_err(|error| StorageIOError::read_snapshot(None, &error))?;
         Ok(Some(Snapshot { meta, snapshot: Box::new(Cursor::new(found.body)) }))
@@ -402,7 +406,7 @@ impl SnapshotBuilder {
         let parts = &self.machine.parts;
         parts.store.flush_durable().context(STORE_FAILED)?;
         let _writing = parts.lock_writing();
-        let newest = parts.snapshots.latest_info().and_then(|info| info.position);
+        let newest = parts.snapshots.position();
         if newest > position
             && let Some(snapshot) = parts.snapshots.latest().context(UNWRITABLE)?
         {

@@ -12,6 +12,7 @@ use consigner_base::error::{Context as _, Error, one_line};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::state::CorruptRecord;
 use consigner_rules::{State, codec};
+use consigner_storage::identity::ARCHIVE;
 use consigner_storage::log::{Wal, WalOptions};
 use consigner_storage::{
     Boot, DataDir, NodeIdentity, Opened, Outbox, PastMarker, RealDisk, SnapshotStore, StartFacts, StateStore,
@@ -30,9 +31,6 @@ const UNREADABLE_STATE: &str = "stored state cannot be read by this version";
 
 /// Nothing is ever applied without a vote, and a log never becomes empty again.
 const VOTE_MISSING: &str = "this node has a past but no vote in its log: the log was lost; replace this node";
-
-/// The subdirectory for outbox segments.
-const OUTBOX_DIR: &str = "archive";
 
 /// The data directory, opened and checked.
 pub struct Recovered {
@@ -74,9 +72,6 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
         past.write().context("the marker of a past cannot be written")?;
     }
     let snapshots = dir.open_snapshots().context(SNAPSHOTS)?;
-    for damaged in snapshots.damaged() {
-        tracing::error!(name = damaged.name, why = damaged.why, "a damaged snapshot is ignored");
-    }
     let (store, base) = open_store(&dir, &wal, &snapshots)?;
     let facts = facts(&wal, &snapshots, base.as_ref().and_then(|(_, applied_meta)| applied_meta.applied.as_ref()));
     check_start(&facts).context("this node must not start as who it was; replace it")?;
@@ -95,7 +90,7 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     let snapshots = Arc::new(snapshots);
     let store = Arc::new(store);
     let outbox =
-        Arc::new(Outbox::open(Arc::clone(&store), &dir.path().join(OUTBOX_DIR), cluster_id).context("outbox refused")?);
+        Arc::new(Outbox::open(Arc::clone(&store), &dir.path().join(ARCHIVE), cluster_id).context("outbox refused")?);
     let rejoin_quorum = rejoin_quorum(node_id, &applied_meta, &wal, dir.incarnation())?;
     // The boot counter advances only after all checks, so a refused start uses no number.
     let incarnations = Arc::new(PeerIncarnations::new(dir.peers().context(DATA_DIR)?));
@@ -183,7 +178,7 @@ fn verified(loaded: &consigner_storage::Loaded) -> Result<Base, Unverified> {
 }
 
 fn has_past(wal: &Wal, snapshots: &SnapshotStore) -> bool {
-    wal.purged().is_some() || snapshots.latest_info().is_some_and(|info| info.position.is_some())
+    wal.purged().is_some() || snapshots.position().is_some()
 }
 
 fn set_aside(store: StateStore, reason: String) -> Result<(StateStore, Option<Base>), Error> {
@@ -229,7 +224,7 @@ fn facts(wal: &Wal, snapshots: &SnapshotStore, applied: Option<&raft_types::LogI
         log_last: wal.last(),
         purged: wal.purged(),
         committed: wal.committed(),
-        snapshot: snapshots.latest_info().and_then(|info| info.position),
+        snapshot: snapshots.position(),
         state: applied.map(raft_types::position),
     }
 }

@@ -67,7 +67,7 @@ impl Cluster {
         let (mut recovered, same_network) = recover_checked(&options).await?;
         let shared = Arc::new(SharedState::new(std::mem::take(&mut recovered.state), recovered.applied_meta.clone()));
         shared.accept_digest(options.accept_digest);
-        let (durable, covered) = watch::channel(recovered.snapshots.latest_info().and_then(|info| info.position));
+        let (durable, covered) = watch::channel(recovered.snapshots.position());
         let machine = StateMachine::new(Arc::clone(&shared), machine_parts(&recovered, &options, durable));
         let wal = Arc::clone(&recovered.wal);
         let me = LocalIdentity {

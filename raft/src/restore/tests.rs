@@ -8,8 +8,8 @@ use consigner_rules::primitives::{ClusterId, RequestId};
 use consigner_rules::slashing::{AgreedDuty, Ruling};
 use consigner_rules::state::Rebirth;
 use consigner_rules::{Command, CommandBatch, Network, Outcome, PublicKey, Root, SealedKey, State, codec};
+use consigner_storage::LogPosition;
 use consigner_storage::backup::{OldMember, Restored, encode};
-use consigner_storage::{DataDirError, LogPosition};
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -396,13 +396,12 @@ fn a_restore_that_was_killed_starts_nowhere() {
             assert_eq!(Restored::read(&killed).unwrap(), Some(restored.clone()));
             // Once it has lost its marker, nobody may take its data for an unfinished restore.
             std::fs::remove_file(killed.join("initialized")).unwrap();
-            assert!(matches!(open(&killed), Err(DataDirError::MarkerMissing(_))));
+            assert_refused(open(&killed), "holds data but no `initialized` marker");
             continue;
         }
-        let refused = opened.unwrap_err();
-        assert!(matches!(refused, DataDirError::Unfinished(_)), "{made} {moved}: {refused}");
-        assert!(refused.to_string().contains("empty this directory and repeat"), "{refused}");
-        assert_refused(check_vacant(&killed), &DataDirError::Unfinished(killed.clone()).to_string());
+        let refused = opened.unwrap_err().to_string();
+        assert!(refused.contains("interrupted, and nothing else: empty this directory"), "{made} {moved}: {refused}");
+        assert_refused(check_vacant(&killed), &refused);
     }
 }
 

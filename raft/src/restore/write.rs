@@ -11,9 +11,9 @@ use consigner_base::error::{Context as _, Error};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{State, codec};
 use consigner_storage::backup::Restored;
-use consigner_storage::identity::{RESTORING, holds_unfinished_restore};
+use consigner_storage::identity::{INITIALIZED, LOCK, RESTORING, check_no_unfinished_restore, failed};
 use consigner_storage::log::{Done, WalError, WalOptions};
-use consigner_storage::{DataDir, DataDirError, Disk as _, LogPosition, NodeIdentity, RealDisk};
+use consigner_storage::{DataDir, Disk as _, LogPosition, NodeIdentity, RealDisk};
 use openraft::Membership;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -37,26 +37,21 @@ const fn beginning(node: u64) -> LogPosition {
     LogPosition { term: 1, node, index: 0 }
 }
 
-const INITIALIZED: &str = "initialized";
-const LOCK: &str = "lock";
 /// In the root of a fresh file system.
 const LOST_AND_FOUND: &str = "lost+found";
 
 /// Checks that a restore may write here. Call it before anything else.
 pub fn check_vacant(dir: &Path) -> Result<(), Error> {
-    let failed = |action| move || format!("{}: {action} failed", dir.display());
-    if !RealDisk.exists(dir).with_context(failed("looking for it"))? {
+    if !RealDisk.exists(dir).with_context(failed(dir, "looking for it"))? {
         return Ok(());
     }
-    let names = RealDisk.list(dir).with_context(failed("listing it"))?;
+    let names = RealDisk.list(dir).with_context(failed(dir, "listing it"))?;
     if names.iter().any(|name| name == LOCK)
-        && RealDisk.lock(&dir.join(LOCK)).with_context(failed("locking it"))?.is_none()
+        && RealDisk.lock(&dir.join(LOCK)).with_context(failed(dir, "locking it"))?.is_none()
     {
         bail!("{} is in use by a running node; a restore makes a new data directory", dir.display());
     }
-    if holds_unfinished_restore(&RealDisk, dir).with_context(failed("looking for an unfinished restore"))? {
-        return Err(DataDirError::Unfinished(dir.to_path_buf()).into());
-    }
+    check_no_unfinished_restore(&RealDisk, dir)?;
     let Some(found) = names.into_iter().find(|name| name != LOST_AND_FOUND) else { return Ok(()) };
     bail!(
         "{} is not empty (it holds {found}); a restore makes a new data directory, and overwrites none",
@@ -68,26 +63,25 @@ pub fn check_vacant(dir: &Path) -> Result<(), Error> {
 pub fn write(node: &NewNode, state: &State, restored: &Restored) -> Result<(), Error> {
     let dir = &node.data_dir;
     check_vacant(dir)?;
-    let failed = |action| move || format!("{}: {action} failed", dir.display());
     let restoring = dir.join(RESTORING);
     let made = fill(&restoring, node, state)
-        .and_then(|()| restored.write(&restoring).with_context(failed("noting its sources")));
+        .and_then(|()| restored.write(&restoring).with_context(failed(dir, "noting its sources")));
     if made.is_err() {
         // Safe to remove: the directory was empty a moment ago. The first error matters more than this one.
         let _best_effort = std::fs::remove_dir_all(&restoring);
     }
     made?;
-    let names = RealDisk.list(&restoring).with_context(failed("listing what was made"))?;
+    let names = RealDisk.list(&restoring).with_context(failed(dir, "listing what was made"))?;
     let (marker, others): (Vec<_>, Vec<_>) =
         names.into_iter().filter(|name| name != LOCK).partition(|name| name == INITIALIZED);
     for name in others.iter().chain(&marker) {
         if name == INITIALIZED {
             // The marker is moved only after everything else, including the names, is durable.
-            RealDisk.sync_dir(dir).with_context(failed("syncing it"))?;
+            RealDisk.sync_dir(dir).with_context(failed(dir, "syncing it"))?;
         }
-        RealDisk.rename(&restoring.join(name), &dir.join(name)).with_context(failed("moving what was made"))?;
+        RealDisk.rename(&restoring.join(name), &dir.join(name)).with_context(failed(dir, "moving what was made"))?;
     }
-    RealDisk.sync_dir(dir).with_context(failed("syncing it"))?;
+    RealDisk.sync_dir(dir).with_context(failed(dir, "syncing it"))?;
     // Only the lock file is left; it is harmless if it stays.
     let _best_effort = std::fs::remove_dir_all(&restoring);
     Ok(())
@@ -108,8 +102,7 @@ fn fill(dir: &Path, node: &NewNode, state: &State) -> Result<(), Error> {
     };
     let body = snapshot_body::encode(state.records());
     data.open_snapshots()?.write(Some(position), &codec::encode(&meta), &body)?;
-    let past = data.past()?;
-    past.write().with_context(|| format!("{}: marking its past failed", dir.display()))?;
+    data.past()?.write().with_context(failed(dir, "writing the file `past`"))?;
     let wal = data.open_wal(WalOptions::default()).context("the new log")?;
     let vote: Vote = Vote::new(position.term, NOBODY);
     written(|done| wal.save_vote(codec::encode(&vote).into(), done))?;

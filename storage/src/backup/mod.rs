@@ -17,7 +17,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use thiserror::Error;
 
 pub use restored::{OldMember, Restored};
-pub use survivor::{Survivor, SurvivorError};
+pub use survivor::Survivor;
 
 /// Key and value of one record.
 pub type KeyValue = (Vec<u8>, Vec<u8>);

@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
 use consigner_rules::primitives::ClusterId;
 use serde::{Deserialize, Serialize};
 
-use crate::boot::{BootError, text};
 use crate::disk::RealDisk;
+use crate::note::Note;
 
 /// The content of `DIR/restored`.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,26 +37,23 @@ impl Restored {
     /// Merges in the data of another source.
     pub fn merge(&mut self, other: Self) {
         if other.newest_ms > self.newest_ms {
-            (self.newest_ms, self.newest_of) = (other.newest_ms, other.newest_of);
+            self.newest_ms = other.newest_ms;
+            self.newest_of = other.newest_of;
         }
         self.old_members.extend(other.old_members);
     }
 
     /// Writes it into a data directory, durably.
     pub fn write(&self, dir: &Path) -> io::Result<()> {
-        let body = format!("{}\n", serde_json::to_string(self)?);
-        text::write(&RealDisk, &dir.join(RESTORED), MAGIC, &body).map_err(io::Error::other)
+        note(dir).write_json(self)
     }
 
     /// Reads it from a data directory; `None` if the directory was not restored.
     pub fn read(dir: &Path) -> io::Result<Option<Self>> {
-        match text::read(&RealDisk, &dir.join(RESTORED), MAGIC) {
-            Ok(body) => Ok(Some(serde_json::from_str(&body)?)),
-            Err(BootError::Lost) => Ok(None),
-            Err(error) => Err(io::Error::other(error)),
-        }
+        note(dir).read_json()
     }
 }
 
-const RESTORED: &str = "restored";
-const MAGIC: &str = "consigner-restored";
+fn note(dir: &Path) -> Note {
+    Note::new(Arc::new(RealDisk), dir, "restored")
+}

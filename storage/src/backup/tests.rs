@@ -5,7 +5,7 @@ use std::sync::mpsc;
 
 use bytes::Bytes;
 
-use super::{Content, ContentError, Survivor, SurvivorError, decode, encode};
+use super::{Content, ContentError, Survivor, decode, encode};
 use crate::disk::RealDisk;
 use crate::identity::{DataDir, NodeIdentity};
 use crate::log::{LogPosition, Wal, WalOptions};
@@ -68,6 +68,10 @@ fn append(wal: &Wal, index: u64, payload: &[u8]) {
     heard.recv().unwrap().unwrap();
 }
 
+fn refusal(dir: &Path) -> String {
+    Survivor::open(dir).unwrap_err().to_string()
+}
+
 /// Every file below a directory with its content, to compare before and after.
 fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut found = BTreeMap::new();
@@ -93,7 +97,7 @@ fn a_survivor_is_read_to_its_end_and_stays_as_it_is() {
     }
     let position = LogPosition { term: 1, node: 3, index: 1 };
     data.open_snapshots().unwrap().write(Some(position), b"meta", b"body").unwrap();
-    assert!(matches!(Survivor::open(dir.path()), Err(SurvivorError::InUse(_))), "its node runs");
+    assert!(refusal(dir.path()).contains("is in use: stop the node first"));
     drop((wal, data));
     // A torn tail: opening the log cuts it, but only in memory.
     let segment = files(dir.path()).into_keys().find(|path| path.extension().is_some_and(|end| end == "wal")).unwrap();
@@ -119,20 +123,20 @@ fn a_survivor_is_read_to_its_end_and_stays_as_it_is() {
 #[test]
 fn what_is_no_data_directory_is_named() {
     let dir = tempfile::tempdir().unwrap();
-    let refused = Survivor::open(dir.path()).unwrap_err();
-    assert!(matches!(refused, SurvivorError::NotADataDir { .. }), "{refused}");
+    let refused = refusal(dir.path());
+    assert!(refused.contains("is not the data directory of a node"), "{refused}");
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "nothing was made");
     drop(DataDir::open(Arc::new(RealDisk), dir.path(), IDENTITY).unwrap());
     let marker = dir.path().join("initialized");
     let text = std::fs::read_to_string(&marker).unwrap();
     for (from, to, why) in [("node 3", "node 4", "checksum"), ("format 1", "format 9", "format 9")] {
         std::fs::write(&marker, text.replace(from, to)).unwrap();
-        let refused = Survivor::open(dir.path()).unwrap_err().to_string();
+        let refused = refusal(dir.path());
         assert!(refused.contains(why), "{refused}");
     }
     std::fs::write(&marker, &text).unwrap();
     for entry in std::fs::read_dir(dir.path().join("log")).unwrap() {
         std::fs::remove_file(entry.unwrap().path()).unwrap();
     }
-    assert!(matches!(Survivor::open(dir.path()), Err(SurvivorError::Log { .. })), "a log that is lost");
+    assert!(refusal(dir.path()).contains("its log is lost"));
 }

@@ -1,10 +1,6 @@
 use super::*;
-use crate::disk::Disk as _;
-use crate::{DataDir, DataDirError, NodeIdentity, SimDisk, WalOptions};
+use crate::{DataDir, NodeIdentity, SimDisk, WalOptions};
 use std::collections::{BTreeMap, HashSet};
-use std::error::Error;
-use std::path::Path;
-use std::sync::Arc;
 
 const ME: NodeIdentity = NodeIdentity { node_id: 2, cluster_id: [0xC1; 16] };
 
@@ -12,13 +8,8 @@ fn data() -> &'static Path {
     Path::new("/var/data")
 }
 
-fn open(disk: &SimDisk) -> Result<DataDir, DataDirError> {
+fn open(disk: &SimDisk) -> Result<DataDir, Error> {
     DataDir::open(Arc::new(disk.clone()), data(), ME)
-}
-
-fn causes(error: &dyn Error) -> String {
-    let inner = error.source().map(|inner| format!(": {}", causes(inner)));
-    format!("{error}{}", inner.unwrap_or_default())
 }
 
 fn boot(counter: u64, nonce: u8) -> Boot {
@@ -108,8 +99,8 @@ fn a_file_that_is_lost_is_no_directory_from_before() {
         let disk = SimDisk::new(3);
         open(&disk).unwrap().next_boot().unwrap();
         disk.remove(&data().join(file)).unwrap();
-        let refused = causes(&open(&disk).unwrap_err());
-        assert!(refused.contains(&format!("`{file}`")) && refused.contains("missing"), "{refused}");
+        let refused = open(&disk).unwrap_err().to_string();
+        assert!(refused.contains(&format!("/{file}`")) && refused.contains("missing"), "{refused}");
         assert!(refused.contains("consigner cluster replace"), "{refused}");
     }
 }
@@ -119,7 +110,7 @@ fn a_marker_that_was_removed_makes_no_fresh_directory() {
     let disk = SimDisk::new(4);
     open(&disk).unwrap().next_boot().unwrap();
     disk.remove(&data().join("initialized")).unwrap();
-    assert!(matches!(open(&disk), Err(DataDirError::MarkerMissing(_))));
+    assert!(open(&disk).unwrap_err().to_string().contains("holds data but no `initialized` marker"));
 }
 
 #[test]
@@ -153,8 +144,7 @@ fn another_format_is_named() {
             *bytes = text.into_bytes();
         };
         disk.corrupt(&data().join(file), change).unwrap();
-        let refused = open(&disk).and_then(|dir| dir.peers().and(dir.next_boot())).unwrap_err();
-        let refused = causes(&refused);
+        let refused = open(&disk).and_then(|dir| dir.peers().and(dir.next_boot())).unwrap_err().to_string();
         assert!(refused.contains("format 2") && refused.contains("reads format 1"), "{refused}");
     }
 }

@@ -90,6 +90,11 @@ pub fn write_file_durably(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Res
     disk.sync_dir(parent(path)?)
 }
 
+/// Makes the contents of an existing file durable.
+pub(crate) fn sync_file(disk: &dyn Disk, path: &Path) -> io::Result<()> {
+    disk.open(path, OpenMode::ReadWrite)?.sync_data()
+}
+
 /// Creates `path` and all missing parents, each name durable before the next is made.
 pub fn create_dir_durably(disk: &dyn Disk, path: &Path) -> io::Result<()> {
     if path.as_os_str().is_empty() || disk.exists(path)? {

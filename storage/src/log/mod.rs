@@ -32,4 +32,5 @@ pub use record::LogPosition;
 pub use stats::{FSYNC_BUCKETS_US, WalStats};
 pub use wal::Wal;
 
+pub(crate) use record::{u32_at, u64_at};
 pub(crate) use segment::holds_segments;

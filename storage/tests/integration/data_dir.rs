@@ -6,16 +6,25 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use consigner_storage::{DataDir, DataDirError, Disk, LogPosition, NodeIdentity, RealDisk, SimDisk, Wal, WalOptions};
+use consigner_base::error::Error;
+use consigner_storage::{DataDir, Disk, LogPosition, NodeIdentity, RealDisk, SimDisk, Wal, WalOptions};
 
 const ME: NodeIdentity = NodeIdentity { node_id: 2, cluster_id: [0xC1; 16] };
+const IN_USE: &str = "is in use by another process";
+const NO_MARKER: &str = "holds data but no `initialized` marker";
 
 fn data() -> &'static Path {
     Path::new("/var/data")
 }
 
-fn open(disk: &SimDisk, identity: NodeIdentity) -> Result<DataDir, DataDirError> {
+fn open(disk: &SimDisk, identity: NodeIdentity) -> Result<DataDir, Error> {
     DataDir::open(Arc::new(disk.clone()), data(), identity)
+}
+
+#[track_caller]
+fn assert_refused(opened: Result<DataDir, Error>, reason: &str) {
+    let refused = opened.unwrap_err().to_string();
+    assert!(refused.contains(reason), "{refused}");
 }
 
 fn write(wal: &Wal) {
@@ -62,8 +71,7 @@ fn trap_6_a_crash_at_any_step_of_initializing_is_a_fresh_start_or_done() {
 fn a_second_process_is_refused() {
     let disk = SimDisk::new(2);
     let first = open(&disk, ME).unwrap();
-    let refused = open(&disk, ME).unwrap_err();
-    assert!(matches!(refused, DataDirError::InUse(_)) && refused.to_string().contains("another process"), "{refused}");
+    assert_refused(open(&disk, ME), IN_USE);
     drop(first);
     open(&disk, ME).unwrap();
 }
@@ -73,7 +81,7 @@ fn the_lock_of_the_real_disk_is_exclusive_too() {
     let dir = tempfile::tempdir().unwrap();
     let open = || DataDir::open(Arc::new(RealDisk), dir.path(), ME);
     let first = open().unwrap();
-    assert!(matches!(open(), Err(DataDirError::InUse(_))));
+    assert_refused(open(), IN_USE);
     drop(first);
     assert!(!open().unwrap().is_fresh());
 }
@@ -113,7 +121,7 @@ fn a_damaged_marker_is_refused_at_every_byte() {
         disk.corrupt(&marker, |bytes| bytes[place] ^= 1).unwrap();
     }
     disk.corrupt(&marker, Vec::clear).unwrap();
-    assert!(matches!(open(&disk, ME), Err(DataDirError::Marker { .. })));
+    assert_refused(open(&disk, ME), "marker of /var/data cannot be used: its header is damaged");
 }
 
 #[test]
@@ -121,9 +129,7 @@ fn trap_5_a_missing_log_beside_the_marker_is_refused() {
     let disk = SimDisk::new(6);
     write(&open(&disk, ME).unwrap().open_wal(WalOptions::default()).unwrap());
     disk.remove(&data().join("log").join(format!("{:020}.wal", 1))).unwrap();
-    let refused = open(&disk, ME).unwrap_err();
-    assert!(matches!(refused, DataDirError::LogMissing(_)), "{refused}");
-    assert!(refused.to_string().contains("replace this node"), "{refused}");
+    assert_refused(open(&disk, ME), "its log is missing: the disk lost data; replace this node");
 }
 
 #[test]
@@ -131,7 +137,7 @@ fn trap_5_a_log_without_a_marker_is_refused() {
     let disk = SimDisk::new(7);
     write(&open(&disk, ME).unwrap().open_wal(WalOptions::default()).unwrap());
     disk.remove(&data().join("initialized")).unwrap();
-    assert!(matches!(open(&disk, ME), Err(DataDirError::MarkerMissing(_))));
+    assert_refused(open(&disk, ME), NO_MARKER);
 }
 
 #[test]
@@ -143,7 +149,7 @@ fn a_state_or_snapshot_without_marker_and_log_is_no_fresh_start() {
         std::fs::write(dir.path().join(left).join("something"), b"of a past").unwrap();
         std::fs::remove_file(dir.path().join("initialized")).unwrap();
         std::fs::remove_dir_all(dir.path().join("log")).unwrap();
-        assert!(matches!(real(), Err(DataDirError::MarkerMissing(_))), "{left}");
+        assert_refused(real(), NO_MARKER);
     }
 }
 
@@ -151,7 +157,5 @@ fn a_state_or_snapshot_without_marker_and_log_is_no_fresh_start() {
 fn an_unfinished_restore_is_no_fresh_directory() {
     let disk = SimDisk::new(8);
     consigner_storage::disk::create_dir_durably(&disk, &data().join("restoring")).unwrap();
-    let refused = open(&disk, ME).unwrap_err();
-    assert!(matches!(refused, DataDirError::Unfinished(_)), "{refused}");
-    assert!(refused.to_string().contains("repeat `consigner cluster restore`"), "{refused}");
+    assert_refused(open(&disk, ME), "empty this directory and repeat `consigner cluster restore`");
 }

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use consigner_storage::disk::Fault;
+use consigner_storage::disk::{Fault, read_file};
 use consigner_storage::{Disk, LogPosition, RealDisk, SimDisk, SnapshotStore};
 
 fn dir() -> &'static Path {
@@ -60,11 +60,20 @@ fn the_newest_two_are_kept_and_survive() {
 }
 
 #[test]
+fn the_bytes_are_those_of_earlier_releases() {
+    let disk = disk(6);
+    open(&disk).write(at(10), b"meta", b"xy").unwrap();
+    let expected = "434e53474e736e7001000000000000000100000000000000010000000000000001000000000000000300000000000000\
+                    0a0000000000000004000000000000000200000000000000a0e90d375cba94186d6574617879";
+    assert_eq!(hex::encode(read_file(&disk, &file(1)).unwrap()), expected);
+}
+
+#[test]
 fn an_empty_snapshot_before_any_entry_is_one_too() {
     let disk = disk(2);
     let store = open(&disk);
     let info = store.write(None, b"", b"").unwrap();
-    assert_eq!(store.latest_info(), Some(info));
+    assert_eq!(store.list(), [info]);
     let found = open(&disk).latest().unwrap().unwrap();
     assert_eq!((found.info, found.meta.len(), found.body.len()), (info, 0, 0));
 }
@@ -83,7 +92,7 @@ fn trap_6_a_crash_at_any_step_of_writing_leaves_the_old_or_the_new() {
             disk.power_cut();
             let found = newest(&disk);
             assert!(found == 30 || (found == 20 && written.is_err()), "seed {seed}, step {step}: {found}");
-            assert!(open(&disk).damaged().is_empty());
+            assert_eq!(open(&disk).list().len(), disk.list(dir()).unwrap().len(), "no file is damaged");
             if written.is_ok() {
                 break;
             }
@@ -101,7 +110,7 @@ fn trap_4_a_failed_fsync_is_an_error_and_the_old_one_stays() {
         write(&store, 10);
         disk.inject(fault, 0);
         store.write(at(20), b"meta", &body(20)).unwrap_err();
-        assert_eq!(store.latest_info().unwrap().position, at(10), "{fault:?}");
+        assert_eq!(store.position(), at(10), "{fault:?}");
         disk.power_cut();
         assert!([10, 20].contains(&newest(&disk)), "{fault:?}");
     }
@@ -130,8 +139,8 @@ fn every_damaged_byte_is_noticed_and_the_older_one_answers() {
     for place in 0..len {
         disk.corrupt(&file(2), |bytes| bytes[place] ^= 0x20).unwrap();
         let reopened = open(&disk);
-        assert_eq!(reopened.damaged().len(), 1, "byte {place}");
-        assert_eq!(reopened.latest_info().unwrap().position, at(10));
+        assert_eq!(reopened.list().len(), 1, "byte {place}");
+        assert_eq!(reopened.position(), at(10));
         assert!(store.latest().is_err(), "byte {place}: a running node notices");
         disk.corrupt(&file(2), |bytes| bytes[place] ^= 0x20).unwrap();
     }

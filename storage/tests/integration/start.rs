@@ -1,6 +1,6 @@
 //! A table of consistent and inconsistent positions of log, snapshot and state.
 
-use consigner_storage::{LogPosition, StartFacts, StartRefusal, check_start};
+use consigner_storage::{LogPosition, StartFacts, check_start};
 
 fn at(index: u64) -> Option<LogPosition> {
     Some(LogPosition { term: 3, node: 1, index })
@@ -45,48 +45,36 @@ fn trap_5_what_fits_together_starts() {
 
 #[test]
 fn trap_5_what_does_not_fit_is_refused_with_the_reason() {
-    use StartRefusal::{GapAfterPurge, PurgedBeyondSnapshot, StateAheadOfLog};
+    const BEGINS: &str = "not right after the purged entries";
+    const UNCOVERED: &str = "neither snapshot nor state covers the purged entries";
+    const AHEAD: &str = "the log lost its end: the state is ahead of it";
     let refused = [
-        ("no front", facts(at(1), at(9), None, None, None), GapAfterPurge { first: 1, purged: None }),
-        ("a gap", facts(at(7), at(9), at(4), at(8), None), GapAfterPurge { first: 7, purged: Some(4) }),
-        ("purged, yet there", facts(at(3), at(9), at(4), at(4), None), GapAfterPurge { first: 3, purged: Some(4) }),
+        (facts(at(1), at(9), None, None, None), BEGINS, "purged none, log 9, snapshot none, state none"),
+        (facts(at(7), at(9), at(4), at(8), None), BEGINS, "purged 4, log 9, snapshot 8, state none"),
+        (facts(at(3), at(9), at(4), at(4), None), BEGINS, "purged 4, log 9, snapshot 4, state none"),
+        (facts(at(5), at(9), at(4), at(3), at(2)), UNCOVERED, "purged 4, log 9, snapshot 3, state 2"),
+        (facts(None, at(4), at(4), None, None), UNCOVERED, "purged 4, log 4, snapshot none, state none"),
+        (facts(at(0), at(9), None, None, at(10)), AHEAD, "purged none, log 9, snapshot none, state 10"),
+        (facts(None, None, None, None, at(0)), AHEAD, "purged none, log none, snapshot none, state 0"),
+        (facts(at(5), at(9), at(4), at(4), at(12)), AHEAD, "purged 4, log 9, snapshot 4, state 12"),
         (
-            "purged beyond everything",
-            facts(at(5), at(9), at(4), at(3), at(2)),
-            PurgedBeyondSnapshot { purged: 4, snapshot: Some(3), state: Some(2) },
-        ),
-        (
-            "purged, nothing else left",
-            facts(None, at(4), at(4), None, None),
-            PurgedBeyondSnapshot { purged: 4, snapshot: None, state: None },
-        ),
-        (
-            "the state ahead of the log",
-            facts(at(0), at(9), None, None, at(10)),
-            StateAheadOfLog { state: 10, log: Some(9), snapshot: None },
-        ),
-        (
-            "the state ahead of an empty log",
-            facts(None, None, None, None, at(0)),
-            StateAheadOfLog { state: 0, log: None, snapshot: None },
-        ),
-        (
-            "the state ahead of log and snapshot",
-            facts(at(5), at(9), at(4), at(4), at(12)),
-            StateAheadOfLog { state: 12, log: Some(9), snapshot: Some(4) },
+            StartFacts { committed: at(12), ..facts(at(0), at(9), None, None, at(3)) },
+            "the log lost its end: index 12 was committed",
+            "purged none, log 9, snapshot none, state 3",
         ),
     ];
-    for (what, facts, refusal) in refused {
-        assert_eq!(check_start(&facts), Err(refusal), "{what}");
+    for (facts, reason, ends) in refused {
+        let refusal = check_start(&facts).unwrap_err().to_string();
+        assert!(refusal.ends_with(&format!("{reason} (last indexes: {ends})")), "{refusal}");
+        if reason == BEGINS {
+            assert!(refusal.contains(&format!("begins at index {},", facts.log_first.unwrap().index)), "{refusal}");
+        }
     }
-    let lost_end = StartFacts { committed: at(12), ..facts(at(0), at(9), None, None, at(3)) };
-    let refusal = StartRefusal::CommittedAheadOfLog { committed: 12, log: Some(9), snapshot: None };
-    assert_eq!(check_start(&lost_end), Err(refusal));
     for diverged in [
         facts(at(5), at(9), at(4), other(4), None),
         facts(at(0), at(9), None, at(7), other(7)),
         StartFacts { committed: other(4), ..facts(at(5), at(9), at(4), at(4), None) },
     ] {
-        assert!(matches!(check_start(&diverged), Err(StartRefusal::Diverged { .. })), "{diverged:?}");
+        assert!(check_start(&diverged).unwrap_err().to_string().contains("disagree on index"), "{diverged:?}");
     }
 }

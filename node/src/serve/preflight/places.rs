@@ -18,7 +18,7 @@ pub(super) fn check(config: &Config, user: &User, diagnostics: &mut Diagnostics<
     let data_dir = &config.node.data_dir;
     let identity = NodeIdentity { node_id: config.node.id, cluster_id: config.cluster_id.0 };
     let inside = || WRITTEN.iter().map(|name| data_dir.join(name)).find_map(|path| unwritable(&path, user));
-    let foreign = || DataDir::inspect(&RealDisk, data_dir, identity).err().map(|error| one_line(&error));
+    let foreign = || DataDir::inspect(data_dir, identity).err().map(|error| error.to_string());
     if let Some(why) = unusable(data_dir, user).or_else(inside).or_else(foreign) {
         refuse("node.data-dir", data_dir, why, diagnostics);
         if !diagnostics.problems.is_empty() {
