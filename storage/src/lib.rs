@@ -28,6 +28,7 @@ mod postgres;
 pub mod records;
 pub mod segments;
 pub mod snapshot;
+pub mod snapshot_body;
 pub mod start;
 pub mod state;
 #[cfg(feature = "postgres")]

@@ -5,7 +5,6 @@ mod conformance_tests;
 pub mod log_store;
 pub mod raft_types;
 pub mod runtime;
-pub mod snapshot_body;
 pub mod state_machine;
 #[cfg(test)]
 mod state_machine_tests;

@@ -7,13 +7,13 @@ use crate::clock;
 use crate::consensus::raft_types::{
     self, Entry, LogId, Outcomes, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
 };
-use crate::consensus::snapshot_body;
 use crate::keyring::updates::{self, KeyringUpdate, OnKeys};
 use crate::types::{OnFatal, OnPolicy};
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_rules::command::Checkpoint;
 use consigner_rules::state::{TooNew, TouchedKeys};
 use consigner_rules::{Change, CommandBatch, Root, State, codec};
+use consigner_storage::snapshot_body;
 use consigner_storage::state::{StateStore, StateWrite};
 use consigner_storage::{LogPosition, SnapshotStore};
 use openraft::storage::RaftStateMachine;

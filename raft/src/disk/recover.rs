@@ -2,9 +2,9 @@
 //!
 //! Nothing is repaired: what cannot be trusted is rebuilt from what can, or the start is refused.
 
+use crate::consensus::log_store;
 use crate::consensus::raft_types::{self, NOBODY, Vote};
 use crate::consensus::state_machine::AppliedMeta;
-use crate::consensus::{log_store, snapshot_body};
 use crate::rejoin::incarnations::{PeerIncarnations, replacement_advice};
 use crate::rejoin::quorum::RejoinQuorum;
 use consigner_base::bail;
@@ -16,7 +16,7 @@ use consigner_storage::identity::ARCHIVE;
 use consigner_storage::log::{Wal, WalOptions};
 use consigner_storage::{
     Boot, DataDir, NodeIdentity, Opened, Outbox, PastMarker, RealDisk, SnapshotStore, StartFacts, StateStore,
-    check_start,
+    check_start, snapshot_body,
 };
 use std::path::Path;
 use std::sync::Arc;

@@ -4,7 +4,6 @@
 //! that the last ones were committed, and signed.
 
 use crate::consensus::raft_types::{self, SnapshotMeta};
-use crate::consensus::snapshot_body;
 use crate::restore::backup::{BackupSummary, Maxima, read_backup};
 use crate::types::Member;
 use consigner_base::bail;
@@ -14,6 +13,7 @@ use consigner_rules::primitives::ClusterId;
 use consigner_rules::{CommandBatch, Root, State, codec};
 use consigner_storage::LogPosition;
 use consigner_storage::backup::{OldMember, Restored, Survivor};
+use consigner_storage::snapshot_body;
 use openraft::{EntryPayload, Membership};
 use std::collections::BTreeMap;
 use std::path::Path;

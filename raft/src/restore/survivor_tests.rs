@@ -2,11 +2,11 @@
 
 use super::Source;
 use crate::consensus::raft_types::{self, Entry, Proposal, SnapshotMeta};
-use crate::consensus::snapshot_body;
 use consigner_rules::command::{Checkpoint, ClusterIdentity, HistoryImport, ImportedBlock};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, CommandBatch, PublicKey, Root, State, codec};
 use consigner_storage::log::{Done, WalOptions};
+use consigner_storage::snapshot_body;
 use consigner_storage::{DataDir, LogPosition, NodeIdentity, RealDisk};
 use openraft::EntryPayload;
 use std::path::Path;

@@ -56,8 +56,7 @@ impl Cluster {
         let encoded = tokio::task::spawn_blocking(move || {
             summary.records = state.records().count() as u64;
             summary.maxima = Maxima::of(&state);
-            let records = state.records().map(|record| (record.key, record.value));
-            let content = backup::encode(&codec::encode(&summary), records);
+            let content = backup::encode(&codec::encode(&summary), state.records());
             (summary, content)
         });
         encoded.await.map_err(|_| BackupError::Panicked)

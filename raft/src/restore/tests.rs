@@ -97,7 +97,7 @@ fn summary(state: &State) -> BackupSummary {
 }
 
 fn content(summary: &BackupSummary, state: &State) -> Vec<u8> {
-    encode(&codec::encode(summary), state.records().map(|record| (record.key, record.value)))
+    encode(&codec::encode(summary), state.records())
 }
 
 #[track_caller]

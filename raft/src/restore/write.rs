@@ -4,7 +4,6 @@
 //! `initialized` marker last, so that no node starts from an interrupted restore.
 
 use crate::consensus::raft_types::{self, NOBODY, SnapshotMeta, StoredMembership, Vote};
-use crate::consensus::snapshot_body;
 use crate::types::Member;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
@@ -13,6 +12,7 @@ use consigner_rules::{State, codec};
 use consigner_storage::backup::Restored;
 use consigner_storage::identity::{INITIALIZED, LOCK, RESTORING, check_no_unfinished_restore, failed};
 use consigner_storage::log::{Done, WalError, WalOptions};
+use consigner_storage::snapshot_body;
 use consigner_storage::{DataDir, Disk as _, LogPosition, NodeIdentity, RealDisk};
 use openraft::Membership;
 use std::collections::{BTreeMap, BTreeSet};

@@ -3,9 +3,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::mpsc;
 
+use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
+use consigner_rules::state::Record;
 
-use super::{Content, ContentError, Survivor, decode, encode};
+use super::{Content, DAMAGED, Survivor, decode, encode};
 use crate::disk::RealDisk;
 use crate::identity::{DataDir, NodeIdentity};
 use crate::log::{LogPosition, Wal, WalOptions};
@@ -14,7 +16,7 @@ const IDENTITY: NodeIdentity = NodeIdentity { node_id: 3, cluster_id: [7; 16] };
 
 fn content() -> (Vec<u8>, Content) {
     let records: Vec<_> = (0..5_u8).map(|byte| (vec![byte; 4], vec![byte; 40])).collect();
-    let bytes = encode(b"description", records.clone());
+    let bytes = encode(b"description", records.iter().cloned().map(|(key, value)| Record { key, value }));
     (bytes, Content { meta: b"description".to_vec(), records })
 }
 
@@ -33,11 +35,11 @@ fn every_flipped_bit_and_every_cut_is_found() {
         let mut damaged = bytes.clone();
         damaged[bit / 8] ^= 1 << (bit % 8);
         let expected = match bit / 8 {
-            0..8 => ContentError::NotABackup,
-            8..12 => ContentError::Version { found: 1 ^ (1 << (bit - 64)) },
-            _ => ContentError::Checksum,
+            0..8 => "not a backup".to_owned(),
+            8..12 => format!("has format {};", 1_u32 ^ (1 << (bit - 64))),
+            _ => DAMAGED.to_owned(),
         };
-        assert!(decode(&damaged).err() == Some(expected), "bit {bit}");
+        assert!(decode(&damaged).err().unwrap().to_string().contains(&expected), "bit {bit}");
     }
     for cut in 0..bytes.len() {
         assert!(decode(&bytes[..cut]).is_err(), "cut at {cut}");
@@ -51,13 +53,13 @@ fn lengths_that_do_not_fit_are_refused_although_the_checksum_does() {
         bytes.extend([1, 0, 0, 0, 0, 0, 0, 0]);
         bytes.extend(count.to_le_bytes());
         bytes.extend(tail);
-        let sum = super::sum(&bytes);
-        bytes.extend(sum);
+        let sum = digest(&SHA256, &bytes);
+        bytes.extend(sum.as_ref());
         bytes
     };
     assert!(decode(&forge(0, &[])).is_ok());
     for (count, tail) in [(1, &[][..]), (u64::MAX, &[]), (0, &[1]), (1, &[0xff, 0xff, 0xff, 0xff, 1])] {
-        assert!(matches!(decode(&forge(count, tail)).err(), Some(ContentError::Malformed { .. })), "{count} {tail:?}");
+        assert!(decode(&forge(count, tail)).err().unwrap().to_string().contains("malformed"), "{count} {tail:?}");
     }
 }
 

@@ -1,6 +1,6 @@
-//! The body of a snapshot: the records of the state, each as length, key, length, value (lengths u32 little-endian).
+//! The body of a snapshot or backup: the state's records, each as length, key, length, value (u32 little-endian).
 //!
-//! Version, checksum and total length are the snapshot file's; see [`consigner_storage::SnapshotStore`].
+//! Version, checksum and total length belong to the file around it.
 
 use consigner_base::error::{Context as _, Error};
 use consigner_rules::state::Record;
@@ -9,13 +9,16 @@ use consigner_rules::state::Record;
 pub fn encode(records: impl Iterator<Item = Record>) -> Vec<u8> {
     let mut body = Vec::new();
     for record in records {
-        for field in [&record.key, &record.value] {
-            // A record is far below 4 GiB: commands, and thus records, are capped at 256 KiB.
-            body.extend_from_slice(&u32::try_from(field.len()).unwrap_or(u32::MAX).to_le_bytes());
-            body.extend_from_slice(field);
-        }
+        put_field(&mut body, &record.key);
+        put_field(&mut body, &record.value);
     }
     body
+}
+
+/// A field is far below 4 GiB: commands, and thus records, are capped at 256 KiB.
+pub(crate) fn put_field(bytes: &mut Vec<u8>, field: &[u8]) {
+    bytes.extend_from_slice(&u32::try_from(field.len()).unwrap_or(u32::MAX).to_le_bytes());
+    bytes.extend_from_slice(field);
 }
 
 /// Key and value.
@@ -27,7 +30,7 @@ pub fn decode(body: &[u8]) -> Result<Vec<KeyValue>, Error> {
     let mut records = Vec::new();
     while !rest.is_empty() {
         let at = body.len() - rest.len();
-        let truncated = || format!("the snapshot body ends inside a record, at byte {at}");
+        let truncated = || format!("the body ends inside a record, at byte {at}");
         let (key, after) = field(rest).with_context(truncated)?;
         let (value, after) = field(after).with_context(truncated)?;
         records.push((key.to_vec(), value.to_vec()));
@@ -36,7 +39,8 @@ pub fn decode(body: &[u8]) -> Result<Vec<KeyValue>, Error> {
     Ok(records)
 }
 
-fn field(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
+/// The first field, and the rest.
+pub(crate) fn field(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk::<4>()?;
     let length = usize::try_from(u32::from_le_bytes(*length)).ok()?;
     rest.split_at_checked(length)
