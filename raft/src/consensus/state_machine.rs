@@ -233,10 +233,7 @@ impl StateMachine {
         let writing = self.parts.lock_writing();
         self.parts.snapshots.write(position, &codec::encode(meta), body).context(UNWRITABLE)?;
         drop(writing);
-        self.parts
-            .store
-            .replace_all(records, codec::encode(&applied_meta), state.digest().0, [])
-            .context(STORE_FAILED)?;
+        self.parts.store.replace_all(records, codec::encode(&applied_meta), state.digest().0).context(STORE_FAILED)?;
         (self.parts.on_keys)(KeyringUpdate::Replaced(&state));
         (self.parts.on_policy)(&state);
         {

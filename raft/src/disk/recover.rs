@@ -194,7 +194,7 @@ fn rebuild(store: &StateStore, snapshots: &SnapshotStore) -> Result<Base, Error>
     let records = snapshot_body::decode(&snapshot.body).context("the snapshot cannot be read")?;
     let state = State::from_records(records.iter().map(|(key, value)| (key, value))).context(UNREADABLE_STATE)?;
     let applied_meta = AppliedMeta { applied: meta.last_log_id, membership: meta.last_membership };
-    store.replace_all(records, codec::encode(&applied_meta), state.digest().0, []).context(STORE)?;
+    store.replace_all(records, codec::encode(&applied_meta), state.digest().0).context(STORE)?;
     Ok((state, applied_meta))
 }
 

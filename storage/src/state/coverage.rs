@@ -3,7 +3,7 @@
 //! They are stored beside the rows, because an entry that changed nothing has no row, so a hole cannot be seen. The
 //! newest range is open-ended; a snapshot leaves the older ones behind as islands. In doubt a range shrinks.
 
-use super::{StateError, StateStore, keys, sled_error};
+use super::{StateError, StateStore, failed, keys};
 use crate::segments::Ranges;
 
 impl StateStore {
@@ -20,7 +20,7 @@ impl StateStore {
     /// Records that every entry after `applied` gets its rows, unless the coverage is already known, as in a store that
     /// was carried over whole.
     pub fn outbox_begins(&self, applied: u64) -> Result<(), StateError> {
-        let _noting = self.lock_rows();
+        let _alone = self.lock_rows();
         if self.outbox_since()?.is_none() {
             let mut coverage = self.outbox_coverage()?;
             coverage.add(applied, u64::MAX);
@@ -31,14 +31,14 @@ impl StateStore {
 
     /// Records durably that the entries `(applied, upto]` have no rows here, because a snapshot replaces them.
     pub fn outbox_misses(&self, applied: u64, upto: u64) -> Result<(), StateError> {
-        let noting = self.lock_rows();
+        let alone = self.lock_rows();
         let mut coverage = self.outbox_coverage()?;
         coverage.remove(applied, u64::MAX);
         coverage.remove(0, dropped_islands(&coverage));
         // Even if the coverage was unknown: the snapshot determines where this node continues.
         coverage.add(upto.max(applied), u64::MAX);
         self.note(&coverage)?;
-        drop(noting);
+        drop(alone);
         // Durable before the snapshot: a crash in between must not leave the snapshot with the older coverage.
         self.flush_durable()
     }
@@ -46,7 +46,7 @@ impl StateStore {
     pub(super) fn note(&self, coverage: &Ranges) -> Result<(), StateError> {
         let mut batch = sled::Batch::default();
         put(&mut batch, coverage);
-        self.db.apply_batch(batch).map_err(sled_error("writing"))
+        self.db.apply_batch(batch).map_err(failed("writing"))
     }
 }
 
@@ -75,7 +75,7 @@ pub(super) fn joined(stores: &[Ranges]) -> Ranges {
 /// Reads the stored coverage.
 pub(super) fn coverage(db: &sled::Db) -> Result<Ranges, StateError> {
     let mut ranges = Ranges::default();
-    let islands = db.get(keys::ISLANDS).map_err(sled_error("reading"))?;
+    let islands = db.get(keys::ISLANDS).map_err(failed("reading"))?;
     for island in islands.as_deref().unwrap_or_default().chunks_exact(16) {
         let (after, upto) = island.split_at(8);
         let word = |bytes: &[u8]| bytes.try_into().map_or(0, u64::from_be_bytes);
@@ -89,7 +89,7 @@ pub(super) fn coverage(db: &sled::Db) -> Result<Ranges, StateError> {
 
 /// Reads the start of the open-ended range.
 pub(super) fn since(db: &sled::Db) -> Result<Option<u64>, StateError> {
-    let noted = db.get(keys::SINCE).map_err(sled_error("reading"))?;
+    let noted = db.get(keys::SINCE).map_err(failed("reading"))?;
     Ok(noted.and_then(|noted| noted.as_ref().try_into().ok()).map(u64::from_be_bytes))
 }
 

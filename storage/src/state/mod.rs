@@ -27,11 +27,11 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 
-use thiserror::Error;
+use consigner_base::error::one_line;
 
 pub use outbox::FoundRow;
 
-use crate::disk::{Disk, DiskFile, OpenMode, RealDisk};
+use crate::disk::{self, Disk, RealDisk};
 
 /// The changes of one applied entry.
 #[derive(Clone, PartialEq, Eq, Default)]
@@ -87,33 +87,9 @@ pub enum Opened {
 }
 
 /// An error of the store; the node must stop.
-#[derive(Debug, Error)]
-pub enum StateError {
-    /// sled failed. At open this means that a fresh store did not open either.
-    #[error("state store: {action} failed")]
-    Sled {
-        /// The operation that failed.
-        action: &'static str,
-        /// sled's error.
-        #[source]
-        source: sled::Error,
-    },
-    /// sled panicked on a fresh store.
-    #[error("state store: sled panicked: {0}")]
-    Panicked(String),
-    /// The file system failed.
-    #[error("state store: {action} failed")]
-    Io {
-        /// The operation that failed.
-        action: &'static str,
-        /// The operating system's error.
-        #[source]
-        source: io::Error,
-    },
-    /// An outbox row is damaged.
-    #[error("state store: outbox row {0} is damaged")]
-    OutboxRow(u64),
-}
+#[derive(Debug, thiserror::Error)]
+#[error("state store: {0}")]
+pub struct StateError(String);
 
 /// The open store. One writer (the state machine); the archive reads the outbox beside it.
 pub struct StateStore {
@@ -122,7 +98,7 @@ pub struct StateStore {
     outbox_rows: AtomicU64,
     outbox_bytes: AtomicU64,
     /// Held while existing rows are replaced or removed, and while their coverage changes.
-    noting: Mutex<()>,
+    rows_lock: Mutex<()>,
 }
 
 impl fmt::Debug for StateStore {
@@ -150,29 +126,21 @@ impl StateStore {
         }
         batch.insert(keys::META, write.meta);
         batch.insert(keys::DIGEST, &write.digest);
-        let added = write.outbox.map(|(index, row)| self.add_row(&mut batch, index, &row)).transpose()?;
-        // An added row already holds the lock.
-        let _alone = added.is_none().then(|| self.lock_rows());
-        self.db.apply_batch(batch).map_err(sled_error("writing"))?;
-        if let Some(added) = added {
-            self.count_row(added);
-        }
-        Ok(())
+        self.apply(batch, write.outbox.as_ref().map(|(index, row)| (*index, row.as_slice())))
     }
 
-    /// Replaces all records (snapshot install, rebuild), keeps the outbox rows and adds the given ones. A crash midway
-    /// is an unclean stop, so the caller must make the snapshot durable first.
+    /// Replaces all records (snapshot install, rebuild) and keeps the outbox rows. A crash midway is an unclean stop, so
+    /// the caller must make the snapshot durable first.
     pub fn replace_all(
         &self,
         records: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>,
         meta: Vec<u8>,
         digest: [u8; 32],
-        outbox: impl IntoIterator<Item = (u64, Vec<u8>)>,
     ) -> Result<(), StateError> {
         // A returning node already has most records, and reading them costs a tenth of writing them.
         let mut missing: BTreeMap<_, _> = records.into_iter().map(|(key, value)| (keys::record(&key), value)).collect();
         self.in_batches(self.db.scan_prefix([keys::RECORD]), |batch, found| {
-            let (key, old) = found.map_err(sled_error("reading"))?;
+            let (key, old) = found.map_err(failed("reading"))?;
             match missing.remove(key.as_ref()) {
                 Some(new) if old == new => {}
                 Some(new) => batch.insert(key, new),
@@ -184,9 +152,6 @@ impl StateStore {
             batch.insert(key, value);
             Ok(())
         })?;
-        for (index, row) in outbox {
-            self.put_row(index, &row)?;
-        }
         self.commit(StateWrite { meta, digest, ..StateWrite::default() })
     }
 
@@ -201,7 +166,7 @@ impl StateStore {
             for item in items.by_ref().take(BATCH_RECORDS) {
                 add(&mut batch, item)?;
             }
-            self.db.apply_batch(batch).map_err(sled_error("writing"))?;
+            self.db.apply_batch(batch).map_err(failed("writing"))?;
         }
         Ok(())
     }
@@ -209,19 +174,19 @@ impl StateStore {
     /// Makes everything committed so far durable: sled's flush, then our own fsyncs, because sled's flush only starts
     /// the write-back (`sync_file_range`). Called before a snapshot or a log purge.
     pub fn flush_durable(&self) -> Result<(), StateError> {
-        self.db.flush().map_err(sled_error("flushing"))?;
-        sync_tree(&RealDisk, &open::sled_dir(&self.dir)).map_err(io_error("syncing"))
+        self.db.flush().map_err(failed("flushing"))?;
+        sync_tree(&open::sled_dir(&self.dir)).map_err(failed("syncing"))
     }
 
     /// Makes everything durable and writes the clean-stop marker. After an error the next open rebuilds.
     pub fn close(self) -> Result<(), StateError> {
         self.flush_durable()?;
-        let digest = self.digest()?;
+        let digest = open::digest(&self.db)?;
         let StateStore { dir, db, .. } = self;
         // sled writes once more when it is dropped (its id generator); the marker comes after that.
         drop(db);
-        sync_tree(&RealDisk, &open::sled_dir(&dir)).map_err(io_error("syncing"))?;
-        marker::write(&dir, &digest).map_err(io_error("writing the clean-stop marker"))
+        sync_tree(&open::sled_dir(&dir)).map_err(failed("syncing"))?;
+        marker::write(&dir, &digest).map_err(failed("writing the clean-stop marker"))
     }
 
     /// Sets this store aside and opens an empty one; for a digest mismatch.
@@ -230,46 +195,32 @@ impl StateStore {
         drop(db);
         open::start_over(&dir, reason, true)
     }
-
-    fn digest(&self) -> Result<[u8; 32], StateError> {
-        let stored = self.db.get(keys::DIGEST).map_err(sled_error("reading"))?;
-        Ok(stored.and_then(|digest| digest.as_ref().try_into().ok()).unwrap_or_default())
-    }
-
-    /// The size of the database on disk, as sled counts it.
-    pub fn size_on_disk(&self) -> Result<u64, StateError> {
-        self.db.size_on_disk().map_err(sled_error("measuring"))
-    }
 }
 
 /// fdatasync of every file below `dir`, then fsync of the directories (sled keeps large values as files of their own).
-fn sync_tree(disk: &RealDisk, dir: &Path) -> io::Result<()> {
-    for name in disk.list(dir)? {
+fn sync_tree(dir: &Path) -> io::Result<()> {
+    for name in RealDisk.list(dir)? {
         let path = dir.join(name);
-        match std::fs::symlink_metadata(&path) {
-            Ok(found) if found.is_dir() => sync_tree(disk, &path)?,
-            Ok(_) => sync_one(disk, &path)?,
+        let synced = match std::fs::symlink_metadata(&path) {
+            Ok(found) if found.is_dir() => {
+                sync_tree(&path)?;
+                continue;
+            }
+            Ok(_) => disk::sync_file(&RealDisk, &path),
+            Err(error) => Err(error),
+        };
+        match synced {
             // sled's own thread removed it meanwhile.
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
-            Err(error) => return Err(error),
+            result => result?,
         }
     }
-    disk.sync_dir(dir)
+    RealDisk.sync_dir(dir)
 }
 
-fn sync_one(disk: &RealDisk, path: &Path) -> io::Result<()> {
-    match disk.open(path, OpenMode::ReadWrite).and_then(|file: Box<dyn DiskFile>| file.sync_data()) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
-        result => result,
-    }
-}
-
-fn sled_error(action: &'static str) -> impl FnOnce(sled::Error) -> StateError {
-    move |source| StateError::Sled { action, source }
-}
-
-fn io_error(action: &'static str) -> impl FnOnce(io::Error) -> StateError {
-    move |source| StateError::Io { action, source }
+/// For `map_err`: names the operation that failed.
+fn failed<E: std::error::Error>(action: &'static str) -> impl FnOnce(E) -> StateError {
+    move |error| StateError(format!("{action} failed: {}", one_line(&error)))
 }
 
 /// Records per batch when all are replaced: bounds what sled holds at once.

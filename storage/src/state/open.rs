@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
 
-use super::{Loaded, Opened, StateError, StateStore, coverage, io_error, keys, marker, outbox, sled_error, sync_tree};
+use super::{Loaded, Opened, StateError, StateStore, coverage, failed, keys, marker, outbox, sync_tree};
 use crate::disk::{self, Disk, RealDisk};
 
 pub(super) fn sled_dir(dir: &Path) -> PathBuf {
@@ -18,13 +18,13 @@ pub(super) fn sled_dir(dir: &Path) -> PathBuf {
 }
 
 pub(super) fn open(dir: &Path) -> Result<(StateStore, Opened), StateError> {
-    disk::create_dir_durably(&RealDisk, dir).map_err(io_error("creating the directory"))?;
-    let found = RealDisk.exists(&sled_dir(dir)).map_err(io_error("looking for the database"))?;
-    let clean = marker::read(dir).map_err(io_error("reading the clean-stop marker"))?;
+    disk::create_dir_durably(&RealDisk, dir).map_err(failed("creating the directory"))?;
+    let found = RealDisk.exists(&sled_dir(dir)).map_err(failed("looking for the database"))?;
+    let clean = marker::read(dir).map_err(failed("reading the clean-stop marker"))?;
     // Removed durably before the first write, so that a crash from here on counts as an unclean stop.
-    marker::remove(dir).map_err(io_error("removing the clean-stop marker"))?;
+    marker::remove(dir).map_err(failed("removing the clean-stop marker"))?;
     match (found, clean) {
-        (false, None) if numbers(dir, RESCUE).map_err(io_error("listing the directory"))?.is_empty() => {
+        (false, None) if numbers(dir, RESCUE).map_err(failed("listing the directory"))?.is_empty() => {
             Ok((fresh(dir)?, Opened::Clean(Loaded::default())))
         }
         (false, None) => start_over(dir, "an earlier rebuild was cut off".into(), true),
@@ -36,13 +36,13 @@ pub(super) fn open(dir: &Path) -> Result<(StateStore, Opened), StateError> {
                 drop(store);
                 start_over(dir, "the database is not at the state of the last clean stop".into(), true)
             }
-            Err(reason) => start_over(dir, reason, false),
+            Err(StateError(reason)) => start_over(dir, reason, false),
         },
     }
 }
 
 /// Opens and reads everything; any failure is a reason to start over.
-fn load(dir: &Path) -> Result<(StateStore, Loaded), String> {
+fn load(dir: &Path) -> Result<(StateStore, Loaded), StateError> {
     supervised(|| {
         let db = open_sled(&sled_dir(dir))?;
         let loaded = read_all(&db)?;
@@ -50,14 +50,10 @@ fn load(dir: &Path) -> Result<(StateStore, Loaded), String> {
     })
 }
 
-/// Runs `work` on untrusted sled files, turning an error or a panic into text.
-fn supervised<T>(work: impl FnOnce() -> Result<T, StateError>) -> Result<T, String> {
-    match panic::catch_unwind(AssertUnwindSafe(work)) {
-        Ok(Ok(value)) => Ok(value),
-        Ok(Err(StateError::Sled { action, source })) => Err(format!("{action} failed: {source}")),
-        Ok(Err(error)) => Err(error.to_string()),
-        Err(panic) => Err(format!("sled panicked: {}", panic_text(&*panic))),
-    }
+/// Runs `work` on sled's files, turning a panic into an error.
+fn supervised<T>(work: impl FnOnce() -> Result<T, StateError>) -> Result<T, StateError> {
+    panic::catch_unwind(AssertUnwindSafe(work))
+        .unwrap_or_else(|panic| Err(StateError(format!("sled panicked: {}", panic_text(&*panic)))))
 }
 
 fn panic_text(panic: &(dyn Any + Send)) -> &str {
@@ -66,39 +62,43 @@ fn panic_text(panic: &(dyn Any + Send)) -> &str {
 }
 
 fn open_sled(path: &Path) -> Result<sled::Db, StateError> {
-    sled::Config::new().path(path).cache_capacity(CACHE_BYTES).open().map_err(sled_error("opening"))
+    sled::Config::new().path(path).cache_capacity(CACHE_BYTES).open().map_err(failed("opening"))
 }
 
 fn read_all(db: &sled::Db) -> Result<Loaded, StateError> {
-    let get = |key: &[u8]| db.get(key).map_err(sled_error("reading"));
+    let get = |key: &[u8]| db.get(key).map_err(failed("reading"));
     if get(keys::FORMAT)?.is_none_or(|version| version.as_ref() != keys::VERSION.to_le_bytes()) {
-        return Err(io_error("reading the format version")(io::ErrorKind::InvalidData.into()));
+        return Err(StateError("the format version is missing or unknown".to_owned()));
     }
     let meta = get(keys::META)?.map(|meta| meta.to_vec()).unwrap_or_default();
-    let digest = get(keys::DIGEST)?.and_then(|digest| digest.as_ref().try_into().ok()).unwrap_or_default();
+    let digest = digest(db)?;
     let mut records = Vec::new();
     for item in db.scan_prefix([keys::RECORD]) {
-        let (key, value) = item.map_err(sled_error("reading"))?;
+        let (key, value) = item.map_err(failed("reading"))?;
         records.push((key.get(1..).unwrap_or_default().to_vec(), value.to_vec()));
     }
     Ok(Loaded { records, meta, digest })
+}
+
+pub(super) fn digest(db: &sled::Db) -> Result<[u8; 32], StateError> {
+    let stored = db.get(keys::DIGEST).map_err(failed("reading"))?;
+    Ok(stored.and_then(|digest| digest.as_ref().try_into().ok()).unwrap_or_default())
 }
 
 fn store(dir: &Path, db: sled::Db) -> Result<StateStore, StateError> {
     let (rows, bytes) = outbox::measure(&db)?;
     let outbox_rows = AtomicU64::new(rows);
     let outbox_bytes = AtomicU64::new(bytes);
-    Ok(StateStore { dir: dir.to_path_buf(), db, outbox_rows, outbox_bytes, noting: Mutex::default() })
+    Ok(StateStore { dir: dir.to_path_buf(), db, outbox_rows, outbox_bytes, rows_lock: Mutex::default() })
 }
 
 /// Creates an empty store.
 fn fresh(dir: &Path) -> Result<StateStore, StateError> {
-    let made = panic::catch_unwind(AssertUnwindSafe(|| {
+    supervised(|| {
         let db = open_sled(&sled_dir(dir))?;
-        db.insert(keys::FORMAT, &keys::VERSION.to_le_bytes()).map_err(sled_error("writing"))?;
+        db.insert(keys::FORMAT, &keys::VERSION.to_le_bytes()).map_err(failed("writing"))?;
         store(dir, db)
-    }));
-    made.unwrap_or_else(|panic| Err(StateError::Panicked(panic_text(&*panic).to_owned())))
+    })
 }
 
 /// Moves the old store aside and starts with an empty one; with `salvage`, copies the outbox if it can be read.
@@ -107,12 +107,12 @@ fn fresh(dir: &Path) -> Result<StateStore, StateError> {
 /// its rows are durable in the new one, and after a kill the next start copies them again.
 pub(super) fn start_over(dir: &Path, reason: String, salvage: bool) -> Result<(StateStore, Opened), StateError> {
     tracing::warn!(reason, dir = %dir.display(), "the state store is set aside and rebuilt from snapshot and log");
-    set_aside(dir, if salvage { RESCUE } else { ASIDE }).map_err(io_error("setting the database aside"))?;
+    set_aside(dir, if salvage { RESCUE } else { ASIDE }).map_err(failed("setting the database aside"))?;
     let store = fresh(dir)?;
     let mut outbox_rows = 0;
     let mut whole = true;
     let mut known = Vec::new();
-    let to_rescue = numbers(dir, RESCUE).map_err(io_error("listing the directory"))?;
+    let to_rescue = numbers(dir, RESCUE).map_err(failed("listing the directory"))?;
     for number in &to_rescue {
         match supervised(|| outbox::copy(&open_sled(&numbered(dir, RESCUE, *number))?, &store)) {
             Ok(copied) => {
@@ -120,7 +120,7 @@ pub(super) fn start_over(dir: &Path, reason: String, salvage: bool) -> Result<(S
                 whole &= copied.whole;
                 known.push(copied.coverage);
             }
-            Err(reason) => {
+            Err(StateError(reason)) => {
                 whole = false;
                 tracing::error!(reason, "the outbox of an old state store could not be read in full");
             }
@@ -129,10 +129,10 @@ pub(super) fn start_over(dir: &Path, reason: String, salvage: bool) -> Result<(S
     if whole {
         store.note(&coverage::joined(&known))?;
     }
-    store.db.flush().map_err(sled_error("flushing"))?;
-    sync_tree(&RealDisk, &sled_dir(dir)).map_err(io_error("syncing"))?;
-    RealDisk.sync_dir(dir).map_err(io_error("syncing the directory"))?;
-    rescued(dir, &to_rescue).map_err(io_error("renaming what was set aside"))?;
+    store.db.flush().map_err(failed("flushing"))?;
+    sync_tree(&sled_dir(dir)).map_err(failed("syncing"))?;
+    RealDisk.sync_dir(dir).map_err(failed("syncing the directory"))?;
+    rescued(dir, &to_rescue).map_err(failed("renaming what was set aside"))?;
     Ok((store, Opened::Rebuild { reason, outbox_rows }))
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
 
-use super::{StateError, StateStore, coverage, keys, sled_error};
+use super::{StateError, StateStore, coverage, failed, keys};
 use crate::segments::Ranges;
 
 impl StateStore {
@@ -13,9 +13,10 @@ impl StateStore {
         let mut rows = Vec::new();
         let _alone = self.lock_rows();
         for item in self.db.range(keys::row(from)..=keys::row(u64::MAX)).take(max) {
-            let (key, value) = item.map_err(sled_error("reading the outbox"))?;
+            let (key, value) = item.map_err(failed("reading the outbox"))?;
             let index = keys::row_index(&key).unwrap_or_default();
-            let row = keys::decode_row(index, &value).ok_or(StateError::OutboxRow(index))?;
+            let row =
+                keys::decode_row(index, &value).ok_or_else(|| StateError(format!("outbox row {index} is damaged")))?;
             rows.push((index, row.to_vec()));
         }
         Ok(rows)
@@ -35,10 +36,11 @@ impl StateStore {
             let part = SCAN_ROWS.min(max - rows.len());
             let mut found = 0;
             for item in self.db.range(keys::row(from + 1)..=keys::row(upto)).take(part) {
-                let (key, value) = item.map_err(sled_error("reading the outbox"))?;
+                let (key, value) = item.map_err(failed("reading the outbox"))?;
                 let index = keys::row_index(&key).unwrap_or_default();
                 rows.push((index, keys::decode_row(index, &value).map(<[u8]>::to_vec)));
-                (found, from) = (found + 1, index.max(from + 1));
+                found += 1;
+                from = index.max(from + 1);
                 bytes += value.len();
                 if bytes > SCAN_BYTES_MAX {
                     break;
@@ -55,7 +57,7 @@ impl StateStore {
     pub fn outbox_last(&self) -> Result<Option<(u64, Vec<u8>)>, StateError> {
         let _alone = self.lock_rows();
         let last = self.db.range(keys::row(0)..=keys::row(u64::MAX)).next_back();
-        let Some((key, value)) = last.transpose().map_err(sled_error("reading the outbox"))? else { return Ok(None) };
+        let Some((key, value)) = last.transpose().map_err(failed("reading the outbox"))? else { return Ok(None) };
         let index = keys::row_index(&key).unwrap_or_default();
         Ok(keys::decode_row(index, &value).map(|row| (index, row.to_vec())))
     }
@@ -75,13 +77,13 @@ impl StateStore {
         let mut from = after;
         while from < upto {
             // Locked per batch, so that the state machine never waits for the whole removal.
-            let _noting = self.lock_rows();
+            let _alone = self.lock_rows();
             let mut batch = sled::Batch::default();
             let mut rows = 0;
             let mut bytes = 0;
             let mut last = None;
             for item in self.db.range(keys::row(from + 1)..=keys::row(upto)).take(PURGE_ROWS) {
-                let (key, value) = item.map_err(sled_error("reading the outbox"))?;
+                let (key, value) = item.map_err(failed("reading the outbox"))?;
                 last = keys::row_index(&key);
                 if last.is_some_and(|index| kept.contains(&index)) {
                     continue;
@@ -99,7 +101,7 @@ impl StateStore {
                 }
                 coverage::put(&mut batch, &coverage);
             }
-            self.db.apply_batch(batch).map_err(sled_error("purging the outbox"))?;
+            self.db.apply_batch(batch).map_err(failed("purging the outbox"))?;
             self.outbox_rows.fetch_sub(rows, Ordering::Relaxed);
             self.outbox_bytes.fetch_sub(bytes, Ordering::Relaxed);
             let Some(last) = last else { return Ok(()) };
@@ -118,47 +120,29 @@ impl StateStore {
         self.outbox_bytes.load(Ordering::Relaxed)
     }
 
-    /// Adds a row to a batch (a rebuild writes the same rows again).
-    pub(super) fn add_row(&self, batch: &mut sled::Batch, index: u64, row: &[u8]) -> Result<AddedRow<'_>, StateError> {
-        let key = keys::row(index);
-        let value = keys::encode_row(index, row);
+    /// Applies a batch together with an outbox row, which may exist already: a rebuild writes the same rows again.
+    pub(super) fn apply(&self, mut batch: sled::Batch, row: Option<(u64, &[u8])>) -> Result<(), StateError> {
+        let row = row.map(|(index, row)| (keys::row(index), keys::encode_row(index, row)));
+        // The row must not be spilled between the lookup and the write, or it would be miscounted.
+        let _alone = self.lock_rows();
+        let Some((key, value)) = row else { return self.db.apply_batch(batch).map_err(failed("writing")) };
+        let replaced = self.db.get(key).map_err(failed("reading the outbox"))?;
         let bytes = value.len() as u64;
         batch.insert(&key, value);
-        // The row must not be spilled between this check and the write, or it would be miscounted.
-        let noting = self.lock_rows();
-        let known = self.db.get(key).map_err(sled_error("reading the outbox"))?;
-        Ok(AddedRow { bytes, replaced: known.map(|known| known.len() as u64), _noting: noting })
-    }
-
-    pub(super) fn count_row(&self, added: AddedRow<'_>) {
-        self.outbox_bytes.fetch_add(added.bytes, Ordering::Relaxed);
-        match added.replaced {
-            Some(replaced) => self.outbox_bytes.fetch_sub(replaced, Ordering::Relaxed),
+        self.db.apply_batch(batch).map_err(failed("writing"))?;
+        self.outbox_bytes.fetch_add(bytes, Ordering::Relaxed);
+        match replaced {
+            Some(replaced) => self.outbox_bytes.fetch_sub(replaced.len() as u64, Ordering::Relaxed),
             None => self.outbox_rows.fetch_add(1, Ordering::Relaxed),
         };
-    }
-
-    pub(super) fn put_row(&self, index: u64, row: &[u8]) -> Result<(), StateError> {
-        let mut batch = sled::Batch::default();
-        let added = self.add_row(&mut batch, index, row)?;
-        self.db.apply_batch(batch).map_err(sled_error("writing the outbox"))?;
-        self.count_row(added);
         Ok(())
     }
 
     /// Also keeps scans and batches apart: sled 0.34 can hang when one thread iterates while another writes a batch
     /// (its issues 1301 and 1412).
     pub(super) fn lock_rows(&self) -> MutexGuard<'_, ()> {
-        self.noting.lock().unwrap_or_else(PoisonError::into_inner)
+        self.rows_lock.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-/// A row that is about to be written.
-pub(super) struct AddedRow<'a> {
-    bytes: u64,
-    /// Bytes of the row that it replaces.
-    replaced: Option<u64>,
-    _noting: MutexGuard<'a, ()>,
 }
 
 /// An entry's log index and its row; `None` if the row is damaged.
@@ -169,7 +153,7 @@ pub(super) fn measure(db: &sled::Db) -> Result<(u64, u64), StateError> {
     let mut rows = 0;
     let mut bytes = 0;
     for item in db.scan_prefix([keys::OUTBOX]) {
-        let (_, value) = item.map_err(sled_error("reading the outbox"))?;
+        let (_, value) = item.map_err(failed("reading the outbox"))?;
         rows += 1;
         bytes += value.len() as u64;
     }
@@ -192,7 +176,7 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
     let mut whole = true;
     let mut coverage = coverage::coverage(old)?;
     for item in old.scan_prefix([keys::OUTBOX]) {
-        let (key, value) = item.map_err(sled_error("reading the outbox"))?;
+        let (key, value) = item.map_err(failed("reading the outbox"))?;
         let Some(index) = keys::row_index(&key) else {
             whole = false;
             tracing::error!("a key of the old state store's outbox is damaged: whose row it was is not known");
@@ -200,7 +184,7 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
         };
         match keys::decode_row(index, &value) {
             Some(row) => {
-                new.put_row(index, row)?;
+                new.apply(sled::Batch::default(), Some((index, row)))?;
                 rows += 1;
             }
             None => {

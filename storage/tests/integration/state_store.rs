@@ -115,7 +115,7 @@ fn a_broken_database_is_set_aside_and_at_most_two_are_kept() {
         assert!(!reason.contains("not clean"), "damage {number} was not what made it rebuild: {reason}");
         assert!(dir.path().join("aside-1").exists());
         let records: Vec<_> = (0..10).map(record).collect();
-        store.replace_all(records, b"meta".to_vec(), [1; 32], [(3, b"row".to_vec())]).unwrap();
+        store.replace_all(records, b"meta".to_vec(), [1; 32]).unwrap();
         store.close().unwrap();
         assert_eq!(clean(open(dir.path()).1).records.len(), 10, "damage {number}");
     }
@@ -206,7 +206,7 @@ fn replacing_all_leaves_no_old_record_and_keeps_the_outbox() {
     let (store, _) = open(dir.path());
     let mut records: Vec<_> = [5000, 5001, 9500].map(record).into();
     records[1].1 = b"changed".to_vec();
-    store.replace_all(records.clone(), b"installed".to_vec(), [9; 32], Vec::new()).unwrap();
+    store.replace_all(records.clone(), b"installed".to_vec(), [9; 32]).unwrap();
     assert_eq!(store.outbox_len(), 9000);
     store.close().unwrap();
     let found = clean(open(dir.path()).1);
