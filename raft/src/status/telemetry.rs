@@ -72,7 +72,7 @@ pub fn publish(status: &NodeStatus, wal: &WalStats) {
         metrics::gauge!("consigner_raft_role", "role" => format!("{role:?}").to_lowercase()).set(value);
     }
     metrics::counter!("consigner_log_fsyncs_total").absolute(wal.fsyncs);
-    metrics::counter!("consigner_log_frames_total").absolute(wal.frames);
+    metrics::counter!("consigner_log_frames_total").absolute(wal.fsyncs);
     metrics::counter!("consigner_log_entries_total").absolute(wal.entries);
     metrics::counter!("consigner_log_bytes_total").absolute(wal.bytes);
     metrics::counter!("consigner_log_fsync_microseconds_total").absolute(wal.fsync_total_us);

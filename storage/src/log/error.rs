@@ -48,17 +48,4 @@ impl WalError {
     pub(crate) fn io(action: impl Into<String>) -> impl FnOnce(io::Error) -> WalError {
         move |source| WalError::Io { action: action.into(), source: Arc::new(source) }
     }
-
-    /// The error with its cause, on one line, for the stop reason and the suspect mark.
-    pub(crate) fn full_text(&self) -> String {
-        match self {
-            WalError::Io { source, .. } => format!("{self}: {source}"),
-            WalError::Corrupt(_)
-            | WalError::Incomplete(_)
-            | WalError::Format { .. }
-            | WalError::Poisoned(_)
-            | WalError::Misuse(_)
-            | WalError::Closed => self.to_string(),
-        }
-    }
 }

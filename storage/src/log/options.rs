@@ -1,6 +1,5 @@
 //! Settings, callbacks and limits of the log.
 
-use std::fmt;
 use std::sync::Arc;
 
 use super::WalError;
@@ -47,17 +46,6 @@ impl Default for WalOptions {
             indexes: IndexRule::Consecutive,
             on_fatal: Arc::new(|reason| tracing::error!(reason, "the log can no longer be trusted")),
         }
-    }
-}
-
-impl fmt::Debug for WalOptions {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("WalOptions")
-            .field("segment_bytes", &self.segment_bytes)
-            .field("cache_bytes", &self.cache_bytes)
-            .field("create", &self.create)
-            .field("indexes", &self.indexes)
-            .finish_non_exhaustive()
     }
 }
 

@@ -7,11 +7,12 @@ use std::path::PathBuf;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
+use consigner_base::error::one_line;
 
 use super::index::Index;
 use super::options::{Done, FRAME_TARGET_BYTES, QUEUE_BYTES, QUEUE_CALLS, WalOptions};
 use super::record::{LogPosition, Record};
-use super::stats::Counters;
+use super::stats::WalStats;
 use super::{WalError, recover};
 use crate::disk::{Disk, DiskFile};
 
@@ -36,6 +37,7 @@ pub(crate) struct Batch {
 }
 
 /// The state under the mutex.
+#[derive(Default)]
 pub(crate) struct State {
     pub(crate) index: Index,
     pub(crate) vote: Option<Bytes>,
@@ -44,6 +46,7 @@ pub(crate) struct State {
     pub(crate) poisoned: Option<String>,
     /// Open segment files, for reads.
     pub(crate) files: BTreeMap<u64, Arc<dyn DiskFile>>,
+    pub(crate) stats: WalStats,
     queue: VecDeque<Call>,
     queued_bytes: usize,
     closing: bool,
@@ -54,7 +57,6 @@ pub(crate) struct Shared {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) dir: PathBuf,
     pub(crate) options: WalOptions,
-    pub(crate) counters: Counters,
     state: Mutex<State>,
     not_empty: Condvar,
     not_full: Condvar,
@@ -67,17 +69,7 @@ impl State {
         committed: Option<LogPosition>,
         files: BTreeMap<u64, Arc<dyn DiskFile>>,
     ) -> State {
-        State {
-            index,
-            vote,
-            committed,
-            committed_unwritten: false,
-            poisoned: None,
-            files,
-            queue: VecDeque::new(),
-            queued_bytes: 0,
-            closing: false,
-        }
+        State { index, vote, committed, files, ..State::default() }
     }
 
     /// The error every call gets once the log is poisoned or closing.
@@ -96,15 +88,7 @@ impl State {
 
 impl Shared {
     pub(crate) fn new(disk: Arc<dyn Disk>, dir: PathBuf, options: WalOptions, state: State) -> Shared {
-        Shared {
-            disk,
-            dir,
-            options,
-            counters: Counters::default(),
-            state: Mutex::new(state),
-            not_empty: Condvar::new(),
-            not_full: Condvar::new(),
-        }
+        Shared { disk, dir, options, state: Mutex::new(state), not_empty: Condvar::new(), not_full: Condvar::new() }
     }
 
     /// Locks the state, ignoring mutex poisoning: it guards only memory, and a panic of the writer poisons the log
@@ -175,7 +159,7 @@ impl Shared {
 
     /// Stops the log: nothing is acknowledged from here on. Only the first error is kept.
     pub(crate) fn poison(&self, error: &WalError) {
-        let reason = error.full_text();
+        let reason = one_line(error);
         let waiting = {
             let mut state = self.lock();
             if state.poisoned.is_some() {

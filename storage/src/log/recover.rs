@@ -12,6 +12,7 @@ use bytes::Bytes;
 use super::frame::{self, Expected, FORMAT_VERSION, SECTOR};
 use super::index::Location;
 use super::options::WalOptions;
+use super::record::Record;
 use super::replay::{Checkpoint, Replay};
 use super::segment::{self, FRAMES_START, SegmentHead};
 use super::tail::{self, Tail};
@@ -57,7 +58,7 @@ pub(crate) struct Recovered {
 /// Reads the log in `dir`; creates it when it is empty and `options.create` says so.
 pub(crate) fn recover(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<Recovered, WalError> {
     let numbers = prepare(disk, dir, options)?;
-    let suspect = is_suspect(disk, dir)?;
+    let suspect = disk.exists(&dir.join(SUSPECT_MARK)).map_err(WalError::io("looking for the suspect mark"))?;
     let mut scan = Scan { replay: Replay::new(options), next: None, segments: VecDeque::new() };
     let mut end = None;
     for (place, number) in numbers.iter().enumerate() {
@@ -206,8 +207,7 @@ impl Scan {
 
 /// Tracks each segment's highest live index, which tells purging what it can unlink. The record belongs to the last
 /// segment of the list.
-pub(crate) fn note_indexes(segments: &mut VecDeque<Segment>, record: &super::record::Record) {
-    use super::record::Record;
+pub(crate) fn note_indexes(segments: &mut VecDeque<Segment>, record: &Record) {
     match record {
         Record::Entry(position, _) => {
             if let Some(segment) = segments.back_mut() {
@@ -238,9 +238,4 @@ pub(crate) fn mark_suspect(disk: &dyn Disk, dir: &Path, reason: &str) {
     if let Err(error) = disk::write_file_durably(disk, &dir.join(SUSPECT_MARK), reason.as_bytes()) {
         tracing::error!(%error, reason, "could not leave the mark that the log's pages are not to be trusted");
     }
-}
-
-/// Whether the suspect mark exists.
-pub(crate) fn is_suspect(disk: &dyn Disk, dir: &Path) -> Result<bool, WalError> {
-    disk.exists(&dir.join(SUSPECT_MARK)).map_err(WalError::io("looking for the suspect mark"))
 }

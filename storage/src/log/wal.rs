@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::ops::{Bound, RangeBounds};
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 use std::thread::{self, JoinHandle};
 
 use bytes::Bytes;
@@ -23,7 +23,7 @@ use crate::disk::{Disk, DiskFile};
 /// An open log. Dropping it writes what is queued and stops the writer.
 pub struct Wal {
     shared: Arc<Shared>,
-    writer: Mutex<Option<JoinHandle<()>>>,
+    writer: Option<JoinHandle<()>>,
 }
 
 impl fmt::Debug for Wal {
@@ -35,8 +35,7 @@ impl fmt::Debug for Wal {
 impl Wal {
     /// Opens the log in the existing `dir`: checks every byte, cuts a torn tail, and makes the rest durable. After an
     /// error the node must not start.
-    pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: WalOptions) -> Result<Wal, WalError> {
-        let mut options = options;
+    pub fn open(disk: Arc<dyn Disk>, dir: &Path, mut options: WalOptions) -> Result<Wal, WalError> {
         options.segment_bytes = options.segment_bytes.max(MIN_SEGMENT_BYTES).next_multiple_of(MIN_SEGMENT_BYTES);
         let recovered = recover::recover(&*disk, dir, &options)?;
         // After a crash, recovery may have read data that is only in the page cache. It must be on the disk before it
@@ -52,7 +51,7 @@ impl Wal {
             .name("log-writer".into())
             .spawn(move || writer.run())
             .map_err(WalError::io("starting the writer thread"))?;
-        Ok(Wal { shared, writer: Mutex::new(Some(thread)) })
+        Ok(Wal { shared, writer: Some(thread) })
     }
 
     /// Appends entries; they can be read as soon as this returns and are durable once `done` is called with `Ok`.
@@ -173,18 +172,26 @@ impl Wal {
 
     /// Counters since open.
     pub fn stats(&self) -> WalStats {
-        self.shared.counters.read()
+        self.shared.lock().stats
     }
 
     /// The existing entries of `range`, oldest first: as many as fit `max_bytes` of payload, but at least one. A failed
     /// read poisons the log.
     pub fn read(&self, range: impl RangeBounds<u64>, max_bytes: usize) -> Result<Vec<(LogPosition, Bytes)>, WalError> {
         let found = self.collect((range.start_bound().cloned(), range.end_bound().cloned()), max_bytes)?;
-        let entries: Result<Vec<_>, WalError> = found.into_iter().map(Found::load).collect();
+        let load = |(position, payload): (LogPosition, Payload)| match payload {
+            Payload::Cached(bytes) => Ok((position, bytes)),
+            Payload::Stored { file, location, len } => Ok((position, read_entry(&*file, location, len, position)?)),
+        };
+        let entries: Result<Vec<_>, WalError> = found.into_iter().map(load).collect();
         entries.inspect_err(|error| self.shared.poison(error))
     }
 
-    fn collect(&self, range: (Bound<u64>, Bound<u64>), max_bytes: usize) -> Result<Vec<Found>, WalError> {
+    fn collect(
+        &self,
+        range: (Bound<u64>, Bound<u64>),
+        max_bytes: usize,
+    ) -> Result<Vec<(LogPosition, Payload)>, WalError> {
         let state = self.shared.lock();
         if let Some(refusal) = state.refusal() {
             return Err(refusal);
@@ -197,12 +204,17 @@ impl Wal {
                 break;
             }
             let file = slot.location.and_then(|location| state.files.get(&location.segment).cloned());
-            let place = match (&slot.payload, slot.location, file) {
-                (Some(payload), _, _) => Place::Memory(payload.clone()),
-                (None, Some(location), Some(file)) => Place::File { file, location, len: slot.len },
-                (None, _, _) => return Err(WalError::Corrupt(format!("entry {} has no place", slot.position.index))),
+            let payload = match (&slot.payload, slot.location, file) {
+                (Some(payload), _, _) => Payload::Cached(payload.clone()),
+                (None, Some(location), Some(file)) => Payload::Stored { file, location, len: slot.len },
+                (None, _, _) => {
+                    return Err(WalError::Corrupt(format!(
+                        "entry {} is neither cached nor in a segment",
+                        slot.position.index
+                    )));
+                }
             };
-            found.push(Found { position: slot.position, place });
+            found.push((slot.position, payload));
         }
         Ok(found)
     }
@@ -211,9 +223,8 @@ impl Wal {
 impl Drop for Wal {
     fn drop(&mut self) {
         self.shared.close();
-        let writer = self.writer.lock().unwrap_or_else(PoisonError::into_inner).take();
         // A callback may hold the last reference; a thread cannot wait for itself.
-        if let Some(writer) = writer.filter(|writer| writer.thread().id() != thread::current().id())
+        if let Some(writer) = self.writer.take().filter(|writer| writer.thread().id() != thread::current().id())
             && writer.join().is_err()
         {
             tracing::error!("the log's writer thread panicked");
@@ -221,25 +232,10 @@ impl Drop for Wal {
     }
 }
 
-/// An entry that was found in the index and is read after the lock is released.
-struct Found {
-    position: LogPosition,
-    place: Place,
-}
-
-enum Place {
-    Memory(Bytes),
-    File { file: Arc<dyn DiskFile>, location: Location, len: usize },
-}
-
-impl Found {
-    fn load(self) -> Result<(LogPosition, Bytes), WalError> {
-        let payload = match self.place {
-            Place::Memory(payload) => payload,
-            Place::File { file, location, len } => read_entry(&*file, location, len, self.position)?,
-        };
-        Ok((self.position, payload))
-    }
+/// Where the index says a payload is. A stored one is read after the lock is released.
+enum Payload {
+    Cached(Bytes),
+    Stored { file: Arc<dyn DiskFile>, location: Location, len: usize },
 }
 
 fn read_entry(file: &dyn DiskFile, at: Location, len: usize, wanted: LogPosition) -> Result<Bytes, WalError> {

@@ -100,8 +100,9 @@ impl Writer {
         active.file.write_all_at(&bytes, self.at).map_err(what("writing"))?;
         let begun = Instant::now();
         active.file.sync_data().map_err(what("syncing"))?;
+        let took = begun.elapsed();
         let entries = records.iter().filter(|record| matches!(record, Record::Entry(..))).count();
-        self.shared.counters.frame(entries as u64, bytes.len() as u64, begun.elapsed());
+        self.shared.lock().stats.add_frame(entries as u64, bytes.len() as u64, took);
         self.at += bytes.len() as u64;
         self.next = Expected { sequence: self.next.sequence + 1, chain, ..self.next };
         Ok(())
@@ -127,7 +128,6 @@ impl Writer {
         let file = segment::create(&*self.shared.disk, &self.shared.dir, head, &checkpoint)?;
         segment::seal(&*old, old_number, self.next.nonce)
             .map_err(WalError::io(format!("sealing segment {old_number}")))?;
-        self.shared.counters.segment();
         self.shared.lock().files.insert(number, Arc::clone(&file));
         self.segments.push_back(Segment { number, size, max_index: None, file });
         self.at = frames;

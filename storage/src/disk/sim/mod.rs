@@ -13,7 +13,7 @@
 mod file;
 mod world;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -47,19 +47,7 @@ impl SimDisk {
     /// An empty disk with a root directory; all its randomness comes from `seed`.
     pub fn new(seed: u64) -> SimDisk {
         let names = BTreeMap::from([(PathBuf::from("/"), Node::Dir)]);
-        SimDisk(Arc::new(Mutex::new(World {
-            inodes: Vec::new(),
-            durable_names: names.clone(),
-            names,
-            pending_names: Vec::new(),
-            locks: BTreeSet::new(),
-            life: 0,
-            random: seed,
-            capacity: None,
-            faults: BTreeMap::new(),
-            operations: 0,
-            dies_at: None,
-        })))
+        SimDisk(Arc::new(Mutex::new(World { durable_names: names.clone(), names, random: seed, ..World::default() })))
     }
 
     fn world(&self) -> MutexGuard<'_, World> {
@@ -73,11 +61,7 @@ impl SimDisk {
 
     /// Simulates a process restart: drops open files and locks, and keeps the page cache.
     pub fn process_restart(&self) {
-        let mut world = self.world();
-        world.life += 1;
-        world.locks.clear();
-        world.faults.clear();
-        world.dies_at = None;
+        self.world().restart();
     }
 
     /// Makes every operation fail after `operations` more, until the next cut or restart.
@@ -124,25 +108,10 @@ impl SimDisk {
 
     /// A copy of the disk, including the page cache.
     pub fn fork(&self) -> SimDisk {
-        let world = self.world();
-        let inodes = world.inodes.iter().map(|inode| Inode {
-            durable: inode.durable.clone(),
-            current: inode.current.clone(),
-            pending: inode.pending.clone(),
-        });
-        SimDisk(Arc::new(Mutex::new(World {
-            inodes: inodes.collect(),
-            names: world.names.clone(),
-            durable_names: world.durable_names.clone(),
-            pending_names: world.pending_names.clone(),
-            locks: BTreeSet::new(),
-            life: 0,
-            random: world.random,
-            capacity: world.capacity,
-            faults: BTreeMap::new(),
-            operations: 0,
-            dies_at: None,
-        })))
+        let mut world = self.world().clone();
+        world.restart();
+        world.operations = 0;
+        SimDisk(Arc::new(Mutex::new(world)))
     }
 }
 

@@ -12,7 +12,7 @@ pub(super) enum Pending {
     SetLen(usize),
 }
 
-#[derive(Default, Debug)]
+#[derive(Clone, Default, Debug)]
 pub(super) struct Inode {
     /// The content on the disk.
     pub(super) durable: Vec<u8>,
@@ -35,6 +35,7 @@ pub(super) enum Node {
     Dir,
 }
 
+#[derive(Clone, Default)]
 pub(super) struct World {
     pub(super) inodes: Vec<Inode>,
     pub(super) names: BTreeMap<PathBuf, Node>,
@@ -117,11 +118,16 @@ impl World {
         self.pending_names.push(op);
     }
 
-    pub(super) fn power_cut(&mut self) {
+    /// Ends the process: its handles, locks and armed faults go.
+    pub(super) fn restart(&mut self) {
         self.life += 1;
         self.locks.clear();
         self.faults.clear();
         self.dies_at = None;
+    }
+
+    pub(super) fn power_cut(&mut self) {
+        self.restart();
         for op in std::mem::take(&mut self.pending_names) {
             if self.random(2) == 0 {
                 apply_name(&mut self.durable_names, &op);

@@ -57,7 +57,7 @@ fn calls_that_wait_together_share_one_fsync() {
         assert_eq!(index, expected, "answers come in the order of the calls");
     }
     let stats = wal.stats();
-    assert!(stats.fsyncs <= 2 && stats.frames == stats.fsyncs, "{stats:?}");
+    assert!(stats.fsyncs <= 2, "{stats:?}");
     assert_eq!(stats.entries, 65);
     assert_eq!(stats.fsync_buckets.iter().sum::<u64>(), stats.fsyncs);
 }

@@ -249,7 +249,7 @@ fn trap_4_holds_even_when_the_mark_cannot_be_left() {
         assert!(append(&wal, entries(1, 3..4)).is_err());
         is_poisoned(&wal, &told);
         drop(wal);
-        assert!(!recover::is_suspect(&disk, dir()).unwrap());
+        assert!(!exists(&disk, "suspect"));
         disk.process_restart();
         let served = all(&open(&disk).unwrap());
         assert_eq!(served.len(), 4, "read back from the page cache");
