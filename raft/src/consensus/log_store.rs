@@ -179,7 +179,7 @@ async fn written(request: impl FnOnce(consigner_storage::log::Done)) -> Result<(
         // The receiver is gone only when this node stops.
         drop(report.send(result));
     }));
-    reported.await.unwrap_or_else(|_| Err(WalError::Misuse("the log writer is gone".to_owned())))
+    reported.await.unwrap_or(Err(WalError::Closed))
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 #[cfg(test)]
 mod conformance_tests;
+pub mod digests;
 pub mod log_store;
 pub mod raft_types;
 pub mod runtime;

@@ -4,6 +4,7 @@
 //! store. Nothing here may make two nodes apply an entry differently.
 
 use crate::clock;
+use crate::consensus::digests::{Divergence, RecentDigests};
 use crate::consensus::raft_types::{
     self, Entry, LogId, Outcomes, Snapshot, SnapshotMeta, StorageError, StoredMembership, TypeConfig,
 };
@@ -12,22 +13,18 @@ use crate::types::{OnFatal, OnPolicy};
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_rules::command::Checkpoint;
 use consigner_rules::state::{TooNew, TouchedKeys};
-use consigner_rules::{Change, CommandBatch, Root, State, codec};
+use consigner_rules::{Change, State, codec};
 use consigner_storage::snapshot_body;
 use consigner_storage::state::{StateStore, StateWrite};
 use consigner_storage::{LogPosition, SnapshotStore};
 use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
 use serde::{Deserialize, Serialize};
-use std::collections::VecDeque;
 use std::io::Cursor;
 use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Mutex, PoisonError, RwLock};
 use std::time::Duration;
 use tokio::sync::watch;
-
-/// How many digests of past indexes are kept to compare with a proposer's: far more than entries are in flight.
-const DIGESTS_KEPT: usize = 4_096;
 
 const UNWRITABLE: &str = "the snapshot cannot be written";
 const STORE_FAILED: &str = "the state store cannot take the snapshot";
@@ -51,7 +48,7 @@ pub struct SharedState {
 struct AppliedState {
     state: State,
     applied_meta: AppliedMeta,
-    digests: VecDeque<(u64, Root)>,
+    digests: RecentDigests,
     /// When a node last left the membership, or may have left it unnoticed.
     left: clock::Instant,
     /// The operator has declared the local digest correct up to this index, whatever a proposer wrote.
@@ -62,8 +59,13 @@ impl SharedState {
     /// Starts from a loaded state.
     pub fn new(state: State, applied_meta: AppliedMeta) -> Self {
         let (index, _) = watch::channel(applied_meta.applied.as_ref().map(raft_types::position));
-        let applied =
-            AppliedState { state, applied_meta, digests: VecDeque::new(), left: clock::Instant::now(), accepted: None };
+        let applied = AppliedState {
+            state,
+            applied_meta,
+            digests: RecentDigests::default(),
+            left: clock::Instant::now(),
+            accepted: None,
+        };
         Self { applied: RwLock::new(applied), index }
     }
 
@@ -85,7 +87,7 @@ impl SharedState {
 
     /// The newest index at which the digest is known, for a proposal to carry.
     pub fn checkpoint(&self) -> Option<Checkpoint> {
-        self.lock_read().digests.back().map(|(index, digest)| Checkpoint { index: *index, digest: *digest })
+        self.lock_read().digests.newest()
     }
 
     /// Time since a node last left the membership, as far as this node knows.
@@ -240,7 +242,7 @@ impl StateMachine {
             let mut applied = self.shared.lock_write();
             let left = clock::Instant::now();
             let accepted = applied.accepted;
-            *applied = AppliedState { state, applied_meta, digests: VecDeque::new(), left, accepted };
+            *applied = AppliedState { state, applied_meta, digests: RecentDigests::default(), left, accepted };
         }
         // Outbox rows of entries that the log may now purge live in the store alone.
         self.parts.store.flush_durable().context(STORE_FAILED)?;
@@ -255,18 +257,11 @@ impl StateMachine {
 pub enum ApplyError {
     /// A node whose state differs from the proposer's at the same index (invariant S8) must stop.
     #[error(
-        "state differs from the proposer's: after index {index} the digest here is {here}, there {there}; what a majority \
-         of the nodes has is right (`consigner cluster status`): start those with --accept-digest {index}, and replace the \
-         other one"
+        "state differs from the proposer's: after index {index} the digest here is {here}, there {there}; the majority is \
+         right (`consigner cluster status`): start its nodes with --accept-digest {index}, and replace the other one",
+        index = .0.index, here = .0.here, there = .0.there
     )]
-    Divergence {
-        /// The index.
-        index: u64,
-        /// The digest here.
-        here: Root,
-        /// The proposer's.
-        there: Root,
-    },
+    Divergence(Divergence),
     /// Applying the entry under older rules would make this node diverge, unnoticed until the next checkpoint.
     #[error(transparent)]
     TooNew(#[from] TooNew),
@@ -295,7 +290,11 @@ impl AppliedState {
                 self.applied_meta.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
             }
             EntryPayload::Normal(proposal) => {
-                self.compare(&proposal.0)?;
+                if let Some(divergence) = self.digests.divergence(&proposal.0)
+                    && Some(divergence.index) > self.accepted
+                {
+                    return Err(ApplyError::Divergence(divergence));
+                }
                 State::knows(&proposal.0)?;
                 let applied = self.state.apply(&proposal.0);
                 step.write.puts = applied.records.into_iter().map(|record| (record.key, record.value)).collect();
@@ -312,24 +311,8 @@ impl AppliedState {
         self.applied_meta.applied = Some(entry.log_id);
         step.write.meta = codec::encode(&self.applied_meta);
         step.write.digest = self.state.digest().0;
-        if self.digests.len() == DIGESTS_KEPT {
-            self.digests.pop_front();
-        }
-        self.digests.push_back((entry.log_id.index, self.state.digest()));
+        self.digests.push(entry.log_id.index, self.state.digest());
         Ok(step)
-    }
-
-    fn compare(&self, batch: &CommandBatch) -> Result<(), ApplyError> {
-        let Some(Checkpoint { index, digest: there }) = batch.checkpoint else { return Ok(()) };
-        // Indexes are consecutive from the first applied after the start or the last snapshot.
-        let known = self.digests.binary_search_by_key(&index, |(known, _)| *known);
-        let here = known.ok().and_then(|at| self.digests.get(at)).map(|(_, digest)| *digest);
-        match here {
-            Some(here) if here != there && Some(index) > self.accepted => {
-                Err(ApplyError::Divergence { index, here, there })
-            }
-            Some(_) | None => Ok(()),
-        }
     }
 }
 

@@ -4,6 +4,7 @@ use crate::clock;
 use crate::cluster::Cluster;
 use crate::disk::guard::{DiskLevel, DiskStatus, MARGIN};
 use crate::election::transfer::TransferError;
+use crate::status::telemetry::gauge;
 use crate::types::{Leadership, Unavailable};
 use consigner_storage::{DataUse, DiskSpace, data_use};
 use std::io;
@@ -182,11 +183,6 @@ fn publish(disk: &DiskStatus) {
         #[expect(clippy::cast_precision_loss, reason = "gauges are floating point")]
         metrics::gauge!("consigner_data_bytes", "part" => part).set(bytes as f64);
     }
-}
-
-#[expect(clippy::cast_precision_loss, reason = "gauges are floating point")]
-fn gauge(name: &'static str, value: u64) {
-    metrics::gauge!(name).set(value as f64);
 }
 
 #[cfg(test)]

@@ -1,7 +1,6 @@
 //! Waits until a learner has applied what a quorum has just confirmed.
 
 use super::MembershipError;
-use super::quorum::majority;
 use crate::cluster::Cluster;
 use crate::types::{Leadership, Member};
 use std::time::Duration;
@@ -98,5 +97,3 @@ impl Cluster {
         }
     }
 }
-
-const _: () = assert!(majority(3) == 2 && majority(4) == 3, "a majority is more than half");

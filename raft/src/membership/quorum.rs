@@ -3,14 +3,12 @@
 use super::view::list;
 use super::{MembershipError, MembershipRefusal};
 use crate::cluster::Cluster;
-use crate::peer::wire;
 use crate::types::{Member, NodeStatus};
-use consigner_base::error::one_line;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 /// Timeout for a voter's status. Generous, because a late voter counts as down.
-const LOOK: Duration = Duration::from_secs(2);
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The size of a majority.
 pub(super) const fn majority(voters: usize) -> usize {
@@ -68,10 +66,6 @@ impl Cluster {
 
     /// A member's status, or why there is none.
     pub(super) async fn fetch_status(&self, node: u64, member: &Member) -> Result<NodeStatus, String> {
-        if node == self.node_id() {
-            return Ok(self.status());
-        }
-        let called = self.peers.links.call((node, member), wire::STATUS, &wire::STATUS_FORM, LOOK).await;
-        called.map_err(|error| one_line(&error))
+        self.status_within(node, member, STATUS_TIMEOUT).await
     }
 }

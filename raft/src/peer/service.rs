@@ -7,7 +7,6 @@ use crate::due_floor::FLOOR_IS_DUE;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire;
-use crate::proposals::rules_version;
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_net::{LogThrottle, Peer, TunnelAcceptor};
@@ -259,7 +258,8 @@ impl PeerService {
         let append: wire::Append = codec::decode(body).map_err(|unread| {
             // A member with a newer binary sends entries that this one can never apply.
             if unread.is_newer() && from.is_member {
-                self.cluster.tasks.stop_for(&rules_version::UnreadableAppend { from: from.node, source: unread });
+                let reason = "sends entries that this binary does not know; run a newer binary";
+                (self.cluster.tasks.on_fatal)(&format!("node {} {reason}: {}", from.node, one_line(&unread)));
             }
             Refused(StatusCode::BAD_REQUEST, "the append cannot be read by this binary".to_owned())
         })?;

@@ -6,7 +6,6 @@ use crate::peer::wire::Failure;
 use crate::proposals::propose::ProposeError;
 use crate::types::{Leadership, NodeStatus};
 use consigner_base::error::one_line;
-use consigner_rules::codec::DecodeError;
 use consigner_rules::primitives::InstanceId;
 use consigner_rules::{Command, Outcome, RULES_VERSION};
 use std::collections::BTreeMap;
@@ -25,16 +24,6 @@ const RULES_WAIT: Duration = Duration::from_secs(5);
 
 /// The version assumed for a binary that reports none: the first.
 const RULES_IF_UNREPORTED: u32 = 1;
-
-/// A member sent entries that this binary cannot read.
-#[derive(Debug, thiserror::Error)]
-#[error("node {from} sends entries that this binary does not know; run a newer binary")]
-pub struct UnreadableAppend {
-    /// The sender.
-    pub from: u64,
-    /// What could not be read.
-    pub source: DecodeError,
-}
 
 /// While this node leads, raises the rules as far as all members allow, and sets the instance id once the rules have
 /// one. Runs until it is cancelled.

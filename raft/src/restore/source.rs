@@ -3,14 +3,15 @@
 //! Of a survivor the newest snapshot counts, and **every** log entry after it, committed or not: the others may have known
 //! that the last ones were committed, and signed.
 
+use crate::consensus::digests::{Divergence, RecentDigests};
 use crate::consensus::raft_types::{self, SnapshotMeta};
 use crate::restore::backup::{BackupSummary, Maxima, read_backup};
 use crate::types::Member;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
-use consigner_rules::command::{Checkpoint, ClusterIdentity};
+use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
-use consigner_rules::{CommandBatch, Root, State, codec};
+use consigner_rules::{CommandBatch, State, codec};
 use consigner_storage::LogPosition;
 use consigner_storage::backup::{OldMember, Restored, Survivor};
 use consigner_storage::snapshot_body;
@@ -47,18 +48,6 @@ pub struct Source {
     pub restored: Restored,
     /// Set if its entries produce a different state than their leader had.
     pub diverged: Option<Divergence>,
-}
-
-/// The point at which a log and the state that it produces diverge (invariant S8).
-#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("after index {index} the state has digest {here}, the leader wrote {there}")]
-pub struct Divergence {
-    /// Log index.
-    pub index: u64,
-    /// The digest that the entries produce.
-    pub here: Root,
-    /// The digest that an entry carries.
-    pub there: Root,
 }
 
 impl Source {
@@ -117,9 +106,6 @@ impl Source {
     }
 }
 
-/// Digests of past indexes, to compare with those that proposers wrote: far more than entries are in flight.
-const DIGESTS_KEPT: usize = 4_096;
-
 const UNREADABLE_ENTRY: &str = "the log holds an entry that this version cannot read";
 
 /// Payload bytes read from the log at one time.
@@ -150,9 +136,9 @@ impl Replayed {
         Ok(Self { state, position: snapshot.info.position, members, ..Self::default() })
     }
 
-    fn apply(&mut self, batch: &CommandBatch, digests: &BTreeMap<u64, Root>) -> Result<(), Error> {
+    fn apply(&mut self, batch: &CommandBatch, digests: &RecentDigests) -> Result<(), Error> {
         State::knows(batch).context("the log asks for a newer version")?;
-        self.diverged = self.diverged.or_else(|| compare(digests, batch));
+        self.diverged = self.diverged.or_else(|| digests.divergence(batch));
         self.newest_ms = self.newest_ms.max(batch.proposed_at_ms);
         self.state.apply(batch);
         Ok(())
@@ -179,7 +165,7 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
     {
         return Err(gap(purged.index.saturating_add(1)));
     }
-    let mut digests = BTreeMap::new();
+    let mut digests = RecentDigests::default();
     let mut next = snapshot.map_or(0, |snapshot| snapshot.saturating_add(1));
     loop {
         let entries = survivor.wal.read(next.., READ_BYTES).context("the log cannot be read")?;
@@ -194,19 +180,10 @@ fn replay(survivor: &Survivor) -> Result<Replayed, Error> {
                 EntryPayload::Membership(membership) => replayed.members = addresses(&membership),
                 EntryPayload::Blank => {}
             }
-            digests.insert(at.index, replayed.state.digest());
-            if digests.len() > DIGESTS_KEPT {
-                digests.pop_first();
-            }
+            digests.push(at.index, replayed.state.digest());
             replayed.position = Some(*at);
         }
     }
-}
-
-fn compare(digests: &BTreeMap<u64, Root>, batch: &CommandBatch) -> Option<Divergence> {
-    let Checkpoint { index, digest: there } = batch.checkpoint?;
-    let here = *digests.get(&index)?;
-    (here != there).then_some(Divergence { index, here, there })
 }
 
 fn addresses(membership: &Membership<u64, Member>) -> BTreeMap<u64, String> {

@@ -116,8 +116,5 @@ fn written(request: impl FnOnce(Done)) -> Result<(), Error> {
     let (report, reported) = std::sync::mpsc::channel();
     // The receiver is gone only when this thread is.
     request(Box::new(move |result| drop(report.send(result))));
-    reported
-        .recv()
-        .unwrap_or_else(|_| Err(WalError::Misuse("the log writer is gone".to_owned())))
-        .context("the new log")
+    reported.recv().unwrap_or(Err(WalError::Closed)).context("the new log")
 }

@@ -88,16 +88,26 @@ impl Cluster {
         &self,
         members: impl IntoIterator<Item = (u64, Member)>,
     ) -> BTreeMap<u64, Result<NodeStatus, String>> {
-        let asked = members.into_iter().map(|(id, member)| async move {
-            if id == self.node_id() {
-                return (id, Ok(self.status()));
-            }
-            let called = self.peers.links.call((id, &member), wire::STATUS, &wire::STATUS_FORM, STATUS_DEADLINE).await;
-            (id, called.map_err(|error| one_line(&error)))
-        });
+        let asked = members
+            .into_iter()
+            .map(|(id, member)| async move { (id, self.status_within(id, &member, STATUS_DEADLINE).await) });
         let mut answers: BTreeMap<_, _> = futures::future::join_all(asked).await.into_iter().collect();
         answers.entry(self.node_id()).or_insert_with(|| Ok(self.status()));
         answers
+    }
+
+    /// A member's status, or why there is none.
+    pub(crate) async fn status_within(
+        &self,
+        id: u64,
+        member: &Member,
+        timeout: Duration,
+    ) -> Result<NodeStatus, String> {
+        if id == self.node_id() {
+            return Ok(self.status());
+        }
+        let called = self.peers.links.call((id, member), wire::STATUS, &wire::STATUS_FORM, timeout).await;
+        called.map_err(|error| one_line(&error))
     }
 }
 

@@ -54,19 +54,25 @@ const fn duty_name(duty: &AgreedDuty) -> &'static str {
     }
 }
 
+/// Sets a gauge without labels.
+#[expect(clippy::cast_precision_loss, reason = "gauges are floating point; values stay far below 2^52")]
+pub fn gauge(name: &'static str, value: u64) {
+    metrics::gauge!(name).set(value as f64);
+}
+
 /// Publishes a node's own status and the log's counters.
-#[expect(clippy::cast_precision_loss, reason = "gauges are floating point; indexes stay far below 2^52")]
 pub fn publish(status: &NodeStatus, wal: &WalStats) {
-    let gauge = |name: &'static str, value: Option<u64>| {
-        if let Some(value) = value {
-            metrics::gauge!(name).set(value as f64);
+    gauge("consigner_raft_term", status.term);
+    for (name, index) in [
+        ("consigner_raft_commit_index", status.commit_index),
+        ("consigner_raft_applied_index", status.applied_index),
+        ("consigner_raft_last_log_index", status.last_log_index),
+        ("consigner_raft_snapshot_index", status.snapshot_index),
+    ] {
+        if let Some(index) = index {
+            gauge(name, index);
         }
-    };
-    gauge("consigner_raft_term", Some(status.term));
-    gauge("consigner_raft_commit_index", status.commit_index);
-    gauge("consigner_raft_applied_index", status.applied_index);
-    gauge("consigner_raft_last_log_index", status.last_log_index);
-    gauge("consigner_raft_snapshot_index", status.snapshot_index);
+    }
     for role in [Role::Leader, Role::Follower, Role::Candidate, Role::Learner, Role::Stopped] {
         let value = if status.role == role { 1.0 } else { 0.0 };
         metrics::gauge!("consigner_raft_role", "role" => format!("{role:?}").to_lowercase()).set(value);
@@ -76,7 +82,7 @@ pub fn publish(status: &NodeStatus, wal: &WalStats) {
     metrics::counter!("consigner_log_entries_total").absolute(wal.entries);
     metrics::counter!("consigner_log_bytes_total").absolute(wal.bytes);
     metrics::counter!("consigner_log_fsync_microseconds_total").absolute(wal.fsync_total_us);
-    gauge("consigner_log_fsync_max_microseconds", Some(wal.fsync_max_us));
+    gauge("consigner_log_fsync_max_microseconds", wal.fsync_max_us);
     for (bound, count) in cumulative(wal) {
         metrics::counter!("consigner_log_fsync_bucket_total", "le_microseconds" => bound).absolute(count);
     }
