@@ -61,15 +61,15 @@ async fn only_administrators_of_the_cluster_may() {
 async fn refusals_say_why_and_what_to_do_and_change_nothing() {
     let node = node().await;
     let cases = [
-        (MEMBERS, json!({"id": 1, "peer_addr": "127.0.0.1:1"}), 409, "node 1 is a member already (voter)"),
-        (MEMBERS, json!({"id": 4, "peer_addr": "127.0.0.1:1"}), 503, "node 4 gives no answer at 127.0.0.1:1"),
+        (MEMBERS, json!({"id": 1, "peer_addr": "127.0.0.1:1"}), 409, "node 1 is already a member (voter)"),
+        (MEMBERS, json!({"id": 4, "peer_addr": "127.0.0.1:1"}), 503, "node 4 does not answer at 127.0.0.1:1"),
         (MEMBERS, json!({"id": 4}), 400, "peer_addr"),
         ("/admin/v1/cluster/members/remove", json!({"id": 1}), 409, "node 1 is the only voter"),
         ("/admin/v1/cluster/members/remove", json!({"id": 4}), 409, "node 4 is not a member; members are 1"),
         ("/admin/v1/cluster/members/move", json!({"id": 4, "peer_addr": "127.0.0.1:1"}), 409, "node 4 is not a member"),
         ("/admin/v1/cluster/transfer-leader", json!({}), 409, "node 1 is the only voter"),
-        (JOIN_TOKENS, json!({"node": 1}), 409, "node 1 is a member already"),
-        (JOIN_TOKENS, json!({"node": 4, "expires_in_s": 1}), 400, "a join token lives for"),
+        (JOIN_TOKENS, json!({"node": 1}), 409, "node 1 is already a member"),
+        (JOIN_TOKENS, json!({"node": 4, "expires_in_s": 1}), 400, "the lifetime of a join token must be"),
         ("/admin/v1/cluster/join-tokens/revoke", json!({"id": "xyz"}), 400, "not the id of a join token"),
         ("/admin/v1/cluster/accept-restart", json!({"id": 4}), 400, "this is node 1"),
     ];

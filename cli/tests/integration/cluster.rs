@@ -107,10 +107,10 @@ fn join_tokens(dir: &Path) {
 
 fn refusals(dir: &Path) {
     let cases: [(&[&str], i32, &str); 8] = [
-        (&["add", "--id", "2", "--peer-addr", "127.0.0.1:1"], 1, "node 2 is a member already"),
-        (&["add", "--id", "9", "--peer-addr", "127.0.0.1:1"], 1, "node 9 gives no answer at 127.0.0.1:1"),
+        (&["add", "--id", "2", "--peer-addr", "127.0.0.1:1"], 1, "node 2 is already a member"),
+        (&["add", "--id", "9", "--peer-addr", "127.0.0.1:1"], 1, "node 9 does not answer at 127.0.0.1:1"),
         (&["remove", "--id", "9"], 1, "node 9 is not a member; members are 1, 2, 3"),
-        (&["promote", "--id", "2"], 1, "node 2 is a member already (voter)"),
+        (&["promote", "--id", "2"], 1, "node 2 is already a member (voter)"),
         (&["transfer-leader", "--to", "9"], 1, "node 9 is not a member"),
         (&["accept-restart", "--id", "2"], 1, ""),
         (&["add", "--id", "9", "--peer-addr", "nowhere"], 2, "not HOST:PORT"),

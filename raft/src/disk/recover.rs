@@ -69,12 +69,12 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
         bail!("{VOTE_MISSING}");
     }
     if !empty {
-        past.write().context("the marker of a past cannot be written")?;
+        past.write().context("the file `past` cannot be written")?;
     }
     let snapshots = dir.open_snapshots().context(SNAPSHOTS)?;
     let (store, base) = open_store(&dir, &wal, &snapshots)?;
     let facts = facts(&wal, &snapshots, base.as_ref().and_then(|(_, applied_meta)| applied_meta.applied.as_ref()));
-    check_start(&facts).context("this node must not start as who it was; replace it")?;
+    check_start(&facts).context("the data directory is inconsistent; replace this node")?;
     if wal.vote().is_none() && (facts.snapshot.is_some() || facts.state.is_some()) {
         bail!("{VOTE_MISSING}");
     }

@@ -94,7 +94,7 @@ impl Cluster {
             DiskLevel::Warned => {
                 let stop_percent = options.stop_percent;
                 let data = self.disk();
-                tracing::warn!(used_percent, free_bytes, stop_percent, ?data, "the disk fills up");
+                tracing::warn!(used_percent, free_bytes, stop_percent, ?data, "the disk is filling up");
                 // A snapshot frees log space before the disk is full.
                 self.consensus.make_snapshot().await;
             }
@@ -102,7 +102,7 @@ impl Cluster {
                 used_percent,
                 free_bytes,
                 resumes_at_percent = options.stop_percent.saturating_sub(MARGIN),
-                "the disk is too full: this node takes no proposals, leads no longer and is not ready"
+                "the disk is too full: this node takes no proposals, does not lead and is not ready"
             ),
         }
     }

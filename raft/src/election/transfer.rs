@@ -37,16 +37,16 @@ pub enum TransferError {
     #[error("this node does not lead")]
     NotLeader,
     /// A transfer is already in progress.
-    #[error("leadership is being handed over already")]
+    #[error("a leadership transfer is already in progress")]
     InProgress,
     /// The requested successor is not a voter.
-    #[error("node {0} is no other voter of this cluster")]
+    #[error("node {0} is not another voter of this cluster")]
     NotAVoter(u64),
     /// There is no other voter.
     #[error("this node is the only voter")]
     NobodyElse,
     /// Every other voter is stopping, may not lead, or is gone.
-    #[error("no other node may take over: they stop, may not lead yet, or are gone")]
+    #[error("no other node may take over: they are stopping, cannot lead yet, or are down")]
     Refused,
     /// No successor was caught up, reachable and elected in time.
     #[error("no other node took over in time")]

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::Instant;
 
-const STAYS_A_LEARNER: &str = "it stays a learner: try again, or take it out with `consigner cluster remove`";
+const STAYS_A_LEARNER: &str = "it stays a learner: try again, or remove it with `consigner cluster remove`";
 
 impl Cluster {
     pub(super) async fn add_here(&self, new: &AddMember, warnings: &mut Vec<String>) -> Result<(), MembershipError> {
@@ -194,8 +194,8 @@ impl Cluster {
         self.agree_members(ChangeMembers::RemoveNodes(BTreeSet::from([node]))).await?;
         let unnoted = self.retire(node).await.map(|why| format!(" ({why})")).unwrap_or_default();
         let then = format!(
-            "it was removed again, and its id is used up; find out why, or give it more time (--catch-up), and add it \
-             with an empty data directory, another id and another join token{unnoted}"
+            "it was removed again, and its id cannot be reused; fix the cause or allow more time (--catch-up), then \
+             add it with an empty data directory, a new id and a new join token{unnoted}"
         );
         Err(at.into_error(node, new.catch_up, then))
     }

@@ -52,7 +52,7 @@ impl Cluster {
             // Apply it locally first: if all members have moved, there is no leader until they find each other.
             self.follow_move(*node, peer_addr, true).await?;
             if let Some(reason) = self.rejoin_waits_for() {
-                let alone = format!("only this node knows it so far, until there is a leader; {reason}");
+                let alone = format!("only this node knows the new address until there is a leader; {reason}");
                 return Ok(self.membership(0, vec![alone]));
             }
         }

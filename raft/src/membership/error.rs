@@ -10,16 +10,16 @@ pub enum MembershipError {
     #[error(transparent)]
     Refused(#[from] MembershipRefusal),
     /// The node is not the leader; the call continues at the leader.
-    #[error("node {node} does not lead")]
+    #[error("node {node} is not the leader")]
     NotLeader {
         /// The node that was asked.
         node: u64,
     },
     /// One change at a time.
-    #[error("another change of the membership is being made; wait for it (`consigner cluster status`)")]
+    #[error("another membership change is in progress; wait until it ends (`consigner cluster status`)")]
     Busy,
     /// The node that should join gives no answer.
-    #[error("node {node} gives no answer at {address}: {why}")]
+    #[error("node {node} does not answer at {address}: {why}")]
     Silent {
         /// The node.
         node: u64,
@@ -47,7 +47,7 @@ pub enum MembershipError {
         then: String,
     },
     /// The leadership did not move.
-    #[error("leadership could not be handed over: {0}")]
+    #[error("leadership could not be transferred: {0}")]
     HandOver(String),
     /// No leader, no quorum, or no answer in time. Whether the change was made is not known.
     #[error("{0}; `consigner cluster status` shows whether the membership changed")]
@@ -61,7 +61,7 @@ pub enum MembershipRefusal {
     #[error("node ids begin at 1")]
     IdZero,
     /// The node is already a member.
-    #[error("node {node} is a member already ({role}); {way_out}")]
+    #[error("node {node} is already a member ({role}); {way_out}")]
     IsMember {
         /// The node.
         node: u64,
@@ -71,15 +71,15 @@ pub enum MembershipRefusal {
         way_out: String,
     },
     /// Ids are used once.
-    #[error("the id {node} was used by a node before and is never used again: choose one that never was")]
+    #[error("the id {node} belonged to an earlier node, and ids are never reused: choose a new one")]
     IdUsed {
         /// The id.
         node: u64,
     },
     /// Two members must not be mistaken for each other.
     #[error(
-        "node {member} has the {what} {value} already: give the new node its own; or, if it takes the place of node \
-         {member}, stop that one and use `consigner cluster replace --id {member} --with NEW_ID`"
+        "node {member} already has the {what} {value}: give the new node its own, or, to replace node {member}, stop \
+         it and use `consigner cluster replace --id {member} --with NEW_ID`"
     )]
     Taken {
         /// The member that has the value.
@@ -93,7 +93,7 @@ pub enum MembershipRefusal {
     #[error("a cluster has at most {VOTERS_MAX} voters")]
     TooManyVoters,
     /// A different node answers at the address.
-    #[error("at {address} another node answers than node {node}: {why}")]
+    #[error("the node at {address} is not the expected node {node}: {why}")]
     OtherIdentity {
         /// The expected node.
         node: u64,
@@ -115,16 +115,16 @@ pub enum MembershipRefusal {
         asked: String,
     },
     /// Its data directory is not empty.
-    #[error(
-        "node {node} is not fresh: its data directory holds a log or a state; give it an empty one and an id that was \
-         never used"
-    )]
+    #[error("node {node} already holds a log or a state: give it an empty data directory and an unused id")]
     NotFresh {
         /// The node.
         node: u64,
     },
     /// The node's binary is too old for the cluster's rules.
-    #[error("node {node} runs {version}, which knows rules up to {knows}; the cluster judges by {needed}: upgrade it")]
+    #[error(
+        "node {node} runs {version}, which supports rules version {knows} at most; the cluster uses {needed}: upgrade \
+         it"
+    )]
     RulesTooOld {
         /// The node.
         node: u64,
@@ -137,9 +137,9 @@ pub enum MembershipRefusal {
     },
     /// The node has no join token.
     #[error(
-        "node {node} shows no join token: make one with `consigner cluster join-token --id {node}` and name its file \
-         in the node's cluster.join-token-file; if the file is there, the node cannot use it (owner, mode): the node's \
-         log and `consigner config check` say why"
+        "node {node} has no join token: create one with `consigner cluster join-token --id {node}` and name its file \
+         in the node's cluster.join-token-file; if that file exists, the node cannot use it: its log and `consigner \
+         config check` say why"
     )]
     NoToken {
         /// The node.
@@ -147,21 +147,23 @@ pub enum MembershipRefusal {
     },
     /// The cluster does not hold the node's join token.
     #[error(
-        "the join token of node {node} is not known: it was used, revoked or never made here; make another with \
-         `consigner cluster join-token --id {node}`"
+        "the join token of node {node} is unknown: it was used, revoked or created in another cluster; create another \
+         with `consigner cluster join-token --id {node}`"
     )]
     TokenUnknown {
         /// The node.
         node: u64,
     },
     /// The join token has expired.
-    #[error("the join token of node {node} has expired; make another with `consigner cluster join-token --id {node}`")]
+    #[error(
+        "the join token of node {node} has expired; create another with `consigner cluster join-token --id {node}`"
+    )]
     TokenExpired {
         /// The node.
         node: u64,
     },
     /// The join token belongs to another node.
-    #[error("node {node} shows the join token of node {owner}: every node needs its own")]
+    #[error("node {node} presents the join token of node {owner}: every node needs its own")]
     TokenOfOther {
         /// The node.
         node: u64,
@@ -169,7 +171,7 @@ pub enum MembershipRefusal {
         owner: u64,
     },
     /// A lifetime out of bounds.
-    #[error("a join token lives for {min} to {max} seconds, not {asked}")]
+    #[error("the lifetime of a join token must be {min} to {max} seconds, not {asked}")]
     TokenLifetime {
         /// Minimum, in seconds.
         min: u64,
@@ -193,15 +195,15 @@ pub enum MembershipRefusal {
         node: u64,
     },
     /// The last voter cannot be removed.
-    #[error("node {node} is the only voter; add another node first, or stop this one for good")]
+    #[error("node {node} is the only voter; add another node first, or shut the cluster down")]
     LastVoter {
         /// The node.
         node: u64,
     },
     /// Too few of the resulting voters are up.
     #[error(
-        "afterwards {needed} of the voters {voters} would have to be up, and {down}; bring them back, or remove or \
-         replace the ones that are gone first"
+        "this change would leave no quorum: {needed} of the voters {voters} must be up, but {down}; first start, \
+         remove or replace the nodes that are down"
     )]
     QuorumLost {
         /// The voters afterwards.

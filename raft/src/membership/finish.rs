@@ -60,7 +60,7 @@ pub(crate) async fn finish_joint_changes(cluster: Cluster) {
             Err(error) => tracing::warn!(%error, "an interrupted membership change could not be finished"),
         }
         if let Err(error) = cluster.write_moves().await {
-            tracing::warn!(%error, "where a member has moved is not written down yet");
+            tracing::warn!(%error, "a member's new address is not committed yet");
         }
     }
 }

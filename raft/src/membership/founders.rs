@@ -19,7 +19,7 @@ pub enum InitialiseError {
     #[error("{0}")]
     Members(String),
     /// There is a cluster already.
-    #[error("this node belongs to an initialised cluster already")]
+    #[error("this node already belongs to an initialised cluster")]
     AlreadyInitialised,
     /// No quorum came together in time; the call may be repeated.
     #[error("the members did not elect a leader and agree in time: {0}")]
@@ -122,7 +122,7 @@ fn founder(node: u64, member: Member, identified: Identified) -> Result<(u64, Me
     }
     if !identified.fresh {
         return Err(InitialiseError::Members(format!(
-            "node {node} at {} is not fresh: its data directory holds a log or a state; give it an empty one",
+            "node {node} at {} already holds a log or a state: give it an empty data directory",
             member.peer_addr
         )));
     }

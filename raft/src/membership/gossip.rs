@@ -180,7 +180,7 @@ impl Cluster {
         let reached = self.peers.links.moved.now(node, &known).unwrap_or_else(|| known.clone());
         if now.name != reached.name && !is_operator {
             return Err(MembershipRefusal::Rejected(format!(
-                "node {node} has another name now, {}: only the leader's own operator can say so; ask node {} itself",
+                "node {node} has another name now, {}: only the leader accepts a new name; run the command at node {}",
                 now.name,
                 self.node_id()
             ))

@@ -31,6 +31,6 @@ impl Cluster {
     /// Retires the id; returns a warning if that failed. The node is out already.
     pub(super) async fn retire(&self, node: u64) -> Option<String> {
         let retired = self.propose_one(proposal::retire_node(node)).await.err()?;
-        Some(format!("node {node} is out, but its id could not be retired; never use it again: {retired}"))
+        Some(format!("node {node} was removed, but its id could not be retired; never use it again: {retired}"))
     }
 }

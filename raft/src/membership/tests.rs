@@ -43,7 +43,7 @@ fn only_even_numbers_are_warned_of() {
         assert_eq!(warning(count).is_some(), count % 2 == 0, "{count}");
         assert!(majority(count) * 2 > count);
     }
-    assert!(warning(4).unwrap().starts_with("4 voters bear the loss of 1, as 3 do"));
+    assert!(warning(4).unwrap().starts_with("4 voters survive the loss of 1, no more than 3 voters do"));
 }
 
 #[test]

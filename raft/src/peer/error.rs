@@ -46,7 +46,7 @@ pub enum CallError {
         source: BootRefusal,
     },
     /// The answer cannot be decoded.
-    #[error("node {node} answered what this version cannot read")]
+    #[error("node {node} sent an answer that this version cannot read")]
     Decode {
         /// The peer.
         node: u64,

@@ -251,7 +251,7 @@ pub enum Settling {
     #[error("has keys that are not opened, or calls that still sign with removed keys")]
     Keys,
     /// Too many wait there already.
-    #[error("is asked this by too many callers")]
+    #[error("has too many callers waiting")]
     Busy,
 }
 

@@ -26,8 +26,7 @@ pub enum ProposeError {
     Unavailable(#[from] Unavailable),
     /// The cluster's rules version does not have the command yet. Nothing was proposed.
     #[error(
-        "this needs rules version {needed}, the cluster judges by version {current} until every member knows more; \
-         {}",
+        "this needs rules version {needed}, but the cluster uses version {current} until every member supports it; {}",
         waiting(waiting_for)
     )]
     NeedsRules {
@@ -68,7 +67,7 @@ fn read_outcome<T>(outcome: Outcome, read: fn(Outcome) -> Option<T>) -> Result<R
 
 fn waiting(nodes: &[u64]) -> String {
     if nodes.is_empty() {
-        return "every member does, and the leader is about to raise the rules".to_owned();
+        return "all members do, and the leader is about to raise the version".to_owned();
     }
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     format!("upgrade or start these nodes: {}", nodes.join(", "))
@@ -204,7 +203,7 @@ impl Cluster {
         let applied = self.applied_index();
         if commands.iter().any(|command| marks_beyond(command, applied)) {
             // The caller may have applied it just before this node, and will retry.
-            let reason = "the archive's mark would pass what it has applied";
+            let reason = "the archive cursor would pass its last applied entry";
             return vec![Err(Failure::Unreachable(reason.to_owned()))];
         }
         let handed = clock::Instant::now();

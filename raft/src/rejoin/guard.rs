@@ -65,10 +65,10 @@ pub struct MembershipClaim {
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum AcceptRestartError {
     /// The node is already taking part.
-    #[error("this node waits for nobody: it takes part already")]
+    #[error("this node is not waiting: it has already rejoined")]
     NotWaiting,
     /// A member answers, and its answer is not to be overridden.
-    #[error("a member that answers does not let this node in: {0}")]
+    #[error("a running member refuses to admit this node: {0}")]
     Refused(String),
 }
 

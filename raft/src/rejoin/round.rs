@@ -88,7 +88,10 @@ pub fn unsure(reason: &str, left: Duration, holdings: &BTreeMap<u64, Holdings>) 
         holdings.iter().filter(|(_, held)| is_apart(held)).map(|(node, _)| node.to_string()).collect();
     let next = if apart.is_empty() {
         let left = left.as_secs();
-        format!("in {left} s it goes on, and validators sign from the next epoch on; with the silent members, at once")
+        format!(
+            "it continues in {left} s, and validators sign from the next epoch on; start the silent members to avoid \
+             that"
+        )
     } else {
         format!("its clock differs from that of node {}: set the clocks, or start the silent members", apart.join(", "))
     };

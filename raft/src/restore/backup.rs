@@ -96,7 +96,7 @@ pub fn read_backup(content: &[u8]) -> Result<(BackupSummary, State), Error> {
         bail!("{MISMATCH}: its records belong to another cluster");
     }
     if Maxima::of(&state) != summary.maxima {
-        bail!("{MISMATCH}: its greatest slots and epochs are others");
+        bail!("{MISMATCH}: its greatest slots and epochs differ");
     }
     Ok((summary, state))
 }

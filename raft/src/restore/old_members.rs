@@ -57,8 +57,8 @@ pub async fn ask_old_members(
     }
     if !unclear.is_empty() {
         bail!(
-            "somebody answers where the old cluster was, and cannot be identified: {}. Stop a node of the old cluster for \
-             good; if it is none, keep this machine from reaching that address; then repeat",
+            "somebody answers where the old cluster was, and cannot be identified: {}. Stop a node of the old cluster \
+             for good; if it is something else, keep this machine from reaching that address; then repeat",
             unclear.join(", ")
         );
     }
