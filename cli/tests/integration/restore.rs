@@ -321,7 +321,7 @@ fn refusals_of_restores(drill: &Drill) {
     restore(&config, &[], "neither a backup nor a survivor");
     restore(&config, &["--backup", &backup, "--passphrase-file", &wrong], "not the one of this backup");
     restore(&config, &["--backup", &text("damaged"), "--passphrase-file", &pass], "no backup of consigner");
-    restore(&config, &["--survivor", &text("old")], "is no data directory");
+    restore(&config, &["--survivor", &text("old")], "is not the data directory of a node");
     restore(&config, &["--survivor", &survivor, "--resume-at-epoch", "100"], "is too early");
     restore(&config, &["--survivor", &survivor, "--resume-at-epoch", "9000000"], "never lowered again");
     restore(&config, &["--survivor", &survivor, "--resume-at-epoch", "42187501"], "begins at 2534-");
