@@ -4,11 +4,13 @@
 //! an error.
 
 use std::any::Any;
+use std::fs::File;
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
+use std::time::{Duration, Instant};
 
 use super::{Loaded, Opened, StateError, StateStore, coverage, failed, keys, marker, outbox, sync_tree};
 use crate::disk::{self, Disk, RealDisk};
@@ -62,7 +64,17 @@ fn panic_text(panic: &(dyn Any + Send)) -> &str {
 }
 
 fn open_sled(path: &Path) -> Result<sled::Db, StateError> {
+    wait_until_released(path);
     sled::Config::new().path(path).cache_capacity(CACHE_BYTES).open().map_err(failed("opening"))
+}
+
+/// sled's threads keep its file locked for a moment after the database is dropped, and nothing signals their end.
+#[expect(clippy::disallowed_methods, reason = "polls with a deadline, while the store is not yet in use")]
+fn wait_until_released(path: &Path) {
+    let deadline = Instant::now() + RELEASE_DEADLINE;
+    while File::open(path.join("db")).is_ok_and(|file| file.try_lock().is_err()) && Instant::now() < deadline {
+        std::thread::sleep(RELEASE_POLL);
+    }
 }
 
 fn read_all(db: &sled::Db) -> Result<Loaded, StateError> {
@@ -172,6 +184,9 @@ fn numbered(dir: &Path, name: &str, number: u64) -> PathBuf {
 /// sled's default is 1 GiB. The state is in our own memory and outbox rows are read once, so a larger cache would only
 /// grow the process.
 const CACHE_BYTES: u64 = 16 * 1024 * 1024;
+/// Long enough for a last write to a slow disk.
+const RELEASE_DEADLINE: Duration = Duration::from_secs(5);
+const RELEASE_POLL: Duration = Duration::from_millis(5);
 /// A store whose outbox rows are not in the new one yet.
 const RESCUE: &str = "rescue-";
 /// A store that nothing needs any more.

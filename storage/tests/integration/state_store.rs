@@ -2,6 +2,8 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::mpsc;
+use std::time::Duration;
 
 use consigner_storage::{Loaded, Opened, StateStore, StateWrite};
 
@@ -211,6 +213,20 @@ fn replacing_all_leaves_no_old_record_and_keeps_the_outbox() {
     store.close().unwrap();
     let found = clean(open(dir.path()).1);
     assert_eq!(found, Loaded { records, meta: b"installed".to_vec(), digest: [9; 32] });
+}
+
+#[test]
+fn a_store_that_is_still_being_released_is_waited_for() {
+    let dir = tempfile::tempdir().unwrap();
+    closed(dir.path(), 3);
+    let file = fs::File::open(dir.path().join("sled/db")).unwrap();
+    file.lock().unwrap();
+    let (sender, opened) = mpsc::channel();
+    let path = dir.path().to_owned();
+    std::thread::spawn(move || sender.send(open(&path).1).ok());
+    assert!(opened.recv_timeout(Duration::from_millis(200)).is_err(), "it did not wait");
+    drop(file);
+    assert_eq!(clean(opened.recv().unwrap()), expected(3));
 }
 
 #[test]
