@@ -8,9 +8,9 @@ use std::fs::File;
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::AtomicU64;
-use std::time::{Duration, Instant};
+use std::sync::{Mutex, mpsc};
+use std::time::Duration;
 
 use super::{Loaded, Opened, StateError, StateStore, coverage, failed, keys, marker, outbox, sync_tree};
 use crate::disk::{self, Disk, RealDisk};
@@ -68,13 +68,13 @@ fn open_sled(path: &Path) -> Result<sled::Db, StateError> {
     sled::Config::new().path(path).cache_capacity(CACHE_BYTES).open().map_err(failed("opening"))
 }
 
-/// sled's threads keep its file locked for a moment after the database is dropped, and nothing signals their end.
-#[expect(clippy::disallowed_methods, reason = "polls with a deadline, while the store is not yet in use")]
+/// sled's threads keep its file locked for a moment after the database is dropped. If the lock stays, opening says so.
 fn wait_until_released(path: &Path) {
-    let deadline = Instant::now() + RELEASE_DEADLINE;
-    while File::open(path.join("db")).is_ok_and(|file| file.try_lock().is_err()) && Instant::now() < deadline {
-        std::thread::sleep(RELEASE_POLL);
-    }
+    let Ok(file) = File::open(path.join("db")) else { return };
+    let (released, wait) = mpsc::channel();
+    // Locking has no deadline of its own.
+    std::thread::spawn(move || released.send(file.lock().and_then(|()| file.unlock())).ok());
+    let _reported_by_open = wait.recv_timeout(RELEASE_DEADLINE);
 }
 
 fn read_all(db: &sled::Db) -> Result<Loaded, StateError> {
@@ -186,7 +186,6 @@ fn numbered(dir: &Path, name: &str, number: u64) -> PathBuf {
 const CACHE_BYTES: u64 = 16 * 1024 * 1024;
 /// Long enough for a last write to a slow disk.
 const RELEASE_DEADLINE: Duration = Duration::from_secs(5);
-const RELEASE_POLL: Duration = Duration::from_millis(5);
 /// A store whose outbox rows are not in the new one yet.
 const RESCUE: &str = "rescue-";
 /// A store that nothing needs any more.
