@@ -68,10 +68,15 @@ async fn a_wiped_disk_under_the_old_id_takes_no_part() {
     std::fs::remove_dir_all(lab.data_dir(wiped)).unwrap();
     lab.start(wiped).await;
     sign_targets(&lab, leader, 6..=10).await;
+    // Left with the wiped node alone, the leader calls it until the request times out.
+    let third = *lab.nodes.keys().find(|id| ![leader, wiped].contains(id)).unwrap();
+    lab.stop(third).await;
+    let signed = try_sign(lab.cluster(leader), &attestation(0, 11, 1)).await;
+    assert!(matches!(signed, Err(AuthorizeError::Unavailable { .. })), "{signed:?}");
+    assert_ne!(lab.cluster(wiped).status().role, Role::Leader);
     assert_eq!(lab.cluster(wiped).status().last_log_index, None, "nothing came onto its disk");
     assert!(lab.cluster(wiped).ready().is_err());
     assert!(lab.nodes.values().all(|node| node.fatal().is_empty()), "no call stops a node that knows nobody");
-    makes_no_quorum(&mut lab, wiped, 11).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
