@@ -75,6 +75,7 @@ async fn a_wiped_disk_under_the_old_id_takes_no_part() {
     assert!(matches!(signed, Err(AuthorizeError::Unavailable { .. })), "{signed:?}");
     assert_ne!(lab.cluster(wiped).status().role, Role::Leader);
     assert_eq!(lab.cluster(wiped).status().last_log_index, None, "nothing came onto its disk");
+    assert_eq!(lab.cluster(wiped).status().term, 0, "it follows no leader");
     assert!(lab.cluster(wiped).ready().is_err());
     assert!(lab.nodes.values().all(|node| node.fatal().is_empty()), "no call stops a node that knows nobody");
 }
