@@ -9,7 +9,7 @@ use crate::support::openapi::Document;
 use crate::support::{Answer, Node, Site, ask, get, post, sign_path};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
-use consigner_rules::{PublicKey, Root};
+use consigner_rules::{Change, PublicKey, Root};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -57,6 +57,19 @@ async fn listed(router: &axum::Router) -> Vec<Value> {
     assert_eq!(answer.status, 200, "{}", answer.body);
     conforms("get", &answer);
     answer.json()["data"].as_array().unwrap().clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_and_its_history_are_one_log_entry() {
+    let (node, root) = empty().await;
+    let secrets = secrets(1);
+    let key = secrets[0].public_key();
+    let past = history(root, &[key], 11_839_990, EPOCH - 2, EPOCH - 1);
+    let answer = import(&node.manager(), &import_of(&secrets, Some(&past))).await;
+    assert_eq!(statuses(&answer.json()), ["imported"]);
+    let entries = node.app.cluster.recorded_after(0, 100).unwrap();
+    let entry = entries.iter().find(|entry| entry.changes.contains(&Change::KeyAdded(key))).unwrap();
+    assert!(entry.changes.iter().any(|change| matches!(change, Change::HistoryMerged(_))), "{:?}", entry.changes);
 }
 
 #[tokio::test(flavor = "multi_thread")]
