@@ -7,9 +7,11 @@ use crate::support::keystores::{
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
 use crate::support::openapi::Document;
 use crate::support::{Answer, Node, Site, ask, get, post, sign_path};
+use consigner_api::{Deletions, ImportCandidate, import_keys};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
-use consigner_rules::{Change, PublicKey, Root};
+use consigner_rules::slashing::ImportedBlock;
+use consigner_rules::{Change, HistoryImport, PublicKey, Root};
 use http::Method;
 use serde_json::{Value, json};
 
@@ -61,13 +63,15 @@ async fn listed(router: &axum::Router) -> Vec<Value> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_and_its_history_are_one_log_entry() {
-    let (node, root) = empty().await;
-    let secrets = secrets(1);
-    let key = secrets[0].public_key();
-    let past = history(root, &[key], 11_839_990, EPOCH - 2, EPOCH - 1);
-    let answer = import(&node.manager(), &import_of(&secrets, Some(&past))).await;
-    assert_eq!(statuses(&answer.json()), ["imported"]);
-    let entries = node.app.cluster.recorded_after(0, 100).unwrap();
+    let (node, _root) = empty().await;
+    let app = &node.app;
+    let secret = interop_secret(0);
+    let key = secret.public_key();
+    let block = Some(ImportedBlock { slot: 11_839_990, signing_root: None });
+    let history = Some(HistoryImport { public_key: key, block, attestation: None });
+    let candidates = vec![ImportCandidate { public_key: key, secret, history }];
+    import_keys(&app.cluster, &app.key_loader, &app.key_floor, &Deletions::default(), None, candidates).await.unwrap();
+    let entries = app.cluster.recorded_after(0, 100).unwrap();
     let entry = entries.iter().find(|entry| entry.changes.contains(&Change::KeyAdded(key))).unwrap();
     assert!(entry.changes.iter().any(|change| matches!(change, Change::HistoryMerged(_))), "{:?}", entry.changes);
 }
