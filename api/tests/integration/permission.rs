@@ -318,7 +318,8 @@ async fn this_nodes_own_lists_only_take_away() {
         app.admin_ca_required = true;
     });
     let own_ca = |name| PeerCertificate { from_admin_ca: true, ..certificate(name) };
-    let (api, optional) = (router(app.clone()), admin_router(app, hosts(), ClientAuth::Optional));
+    let api = router(app.clone());
+    let optional = admin_router(app, hosts(), ClientAuth::Optional);
     let (_, operates) = node.token("ops", &["operator"]).await;
     check(vec![
         row(&api, "another CA", status().by("admin"), 403, "administrators' CA"),

@@ -69,7 +69,8 @@ fn a_listener_says_what_it_has_of_its_own_and_the_api_says_the_rest() {
                 token-door: {listen: 127.0.0.1:9004, balancers: [10.0.0.5], ip-allowlist: [10.0.0.0/8], tls: {cert: t.pem, \
                 key: t-key.pem, client-ca: other.pem, crl: [], min-version: \"1.2\"}}";
     let config = with_api_tls(api, more).unwrap();
-    let (admin, token) = (config.admin.unwrap(), config.token_listener.unwrap());
+    let admin = config.admin.unwrap();
+    let token = config.token_listener.unwrap();
     assert_eq!(names(&admin), names(&config.api.listener));
     assert_eq!((admin.tls.client_auth, admin.tls.versions.min), (ClientAuth::Required, TlsVersion::Tls13));
     let files = [("cert", "t.pem"), ("key", "t-key.pem"), ("client-ca", "other.pem"), ("admin-ca", "admins.pem")];

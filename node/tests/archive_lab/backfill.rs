@@ -238,7 +238,8 @@ pub async fn a_backfill_that_was_cut_off_is_gone_on_with(postgres: &Postgres) {
     site.lab.outboxes = two_and_one(Retention::default());
     site.lab.start(3).await;
     site.lab.cluster(3).barrier(DEADLINE).await.unwrap();
-    let (begin, cursor) = (site.cluster(3).recorded_since().unwrap(), site.cluster(1).archive_cursor().unwrap());
+    let begin = site.cluster(3).recorded_since().unwrap();
+    let cursor = site.cluster(1).archive_cursor().unwrap();
     let kept = changes(&site.cluster(3).recorded_after(0, 1_000).unwrap(), cursor.index);
     assert!(begin > 0 && begin < cursor.index && kept > 0, "{begin} {cursor:?} {kept}");
 

@@ -152,7 +152,8 @@ fn a_hundred_thousand_lines_verify() {
     }
     log.append_durably(entry(100_000), Box::new(move |result| answer.send(result).unwrap()));
     answered.recv_timeout(DEADLINE).unwrap().unwrap();
-    let (stats, anchor) = (log.stats(), log.head());
+    let stats = log.stats();
+    let anchor = log.head();
     drop(log);
     let report = check(&disk, &Expect { anchors: Some(vec![anchor.clone()]), ..Expect::default() }).unwrap();
     assert_eq!(stats.left_out, 0);
