@@ -10,8 +10,8 @@ use consigner_net::tls::{ALPN_API, client_config};
 use rustix::process::Signal;
 use std::time::Duration;
 
-/// A node keeps 1,000 entries behind its snapshot, and makes a snapshot every 200.
-const ENTRIES_KEPT: usize = 1_250;
+/// A node makes a snapshot every 200 entries, keeps 1,000 behind it, and purges the rest in batches of 256.
+const ENTRIES_KEPT: usize = 1_500;
 
 const HOUR: i64 = 3600;
 const YEAR: i64 = 8766 * HOUR;

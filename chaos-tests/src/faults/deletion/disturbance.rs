@@ -39,8 +39,9 @@ const BURST: usize = 200;
 /// Entries between snapshots in a run with [`Disturbance::Snapshot`]; see [`crate::scenario::Scenario::overlay`].
 pub const SNAPSHOT_EVERY: u64 = 100;
 
-/// Log entries kept behind a snapshot; a follower that lags further gets the snapshot.
-const KEPT_BEHIND_SNAPSHOT: u64 = 1_000;
+/// The most log entries behind a snapshot: 1,000 are kept, and the rest is purged in batches of 256. A follower that
+/// lags further gets the snapshot.
+const KEPT_BEHIND_SNAPSHOT: u64 = 1_256;
 
 /// Clients that make the log grow; entries are committed two at a time, so more would only make them larger.
 const WRITERS: usize = 12;
@@ -86,7 +87,7 @@ async fn frozen(stage: &mut Stage<'_, '_>, what: Disturbance, mut rush: Rush) ->
     if what == Disturbance::Snapshot {
         // Frees the CPU for growing the log. Requests already sent to the frozen node stay in flight.
         rush.halt();
-        early.push(stage.outgrow(victim.0).await?);
+        early.push(stage.outgrow().await?);
         let late = rush.again(CLIENTS);
         early.push(std::mem::replace(&mut rush, late));
     }
@@ -138,7 +139,7 @@ impl Stage<'_, '_> {
     }
 
     /// Another key signs until the log that the frozen node would need is gone.
-    async fn outgrow(&self, frozen: u64) -> Result<Rush, FaultError> {
+    async fn outgrow(&self) -> Result<Rush, FaultError> {
         let other = LockedKey::new(&interop_secret(OTHER_KEY), "a password").map_err(|error| broken("a key", error))?;
         let key = other.validator;
         // Acknowledged without the frozen node, as the deletion was.
@@ -146,7 +147,9 @@ impl Stage<'_, '_> {
         if statuses != ["imported"] {
             return Err(broken("an import", format!("{statuses:?}")));
         }
-        let behind = self.newest_applied(frozen).unwrap_or(0);
+        // The frozen node's log ends before this import.
+        let behind = self.states().await.iter().filter_map(|state| state.applied_index).max();
+        let behind = behind.ok_or_else(|| broken("the status", "no node reports an applied index"))?;
         let messages = everything(&self.chain, key, self.chain.modern_epoch(), self.seed);
         let writers =
             Rush::start(&self.field.recorder, &messages.map_err(|error| broken("a message", error))?, WRITERS, CALM);
@@ -202,11 +205,5 @@ impl Stage<'_, '_> {
         };
         let told = self.field.recorder.look(&address.url, "/admin/v1/cluster/status").await;
         told.ok().and_then(|answer| statuses(&answer.body, self.field.now()).ok()).unwrap_or_default()
-    }
-
-    /// The highest index that a node was ever seen to have applied.
-    fn newest_applied(&self, node: u64) -> Option<u64> {
-        let seen = self.field.watch.seen();
-        seen.statuses.iter().filter(|state| state.node == node).filter_map(|state| state.applied_index).max()
     }
 }
