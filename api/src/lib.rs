@@ -46,7 +46,7 @@ pub use admission::recent::RecentCallers;
 pub use admission::source_rules::{AddressGroup, policy_addresses};
 pub use app::{App, ClientPolicy, FollowerRequests, NodeReadiness};
 pub use archive::{ArchiveAccess, ArchiveAccessError, ArchiveCall};
-pub use data_key::describe_custody;
+pub use data_key::describe_keys;
 pub use health::{record_gauges, record_ready};
 pub use idle::IdleGauges;
 pub use key_floor::{ImportCandidate, KeyFloor};

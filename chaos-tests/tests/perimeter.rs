@@ -110,7 +110,7 @@ async fn every_chain_is_whole(scene: &Scene) {
     for node in NODES {
         let lines = scene.audit(node).len();
         assert!(lines > rows().len() / 2, "node {node} recorded {lines} events only");
-        let other = scene.door(node % 3 + 1, Listener::Admin);
+        let other = scene.address(node % 3 + 1, Listener::Admin);
         let dir = scene.world.cluster.dir().join(format!("node{node}/data"));
         let verify = [&["audit", "verify", "--data-dir", dir.to_str().unwrap()][..], &operator(scene, other)].concat();
         let ended = scene.world.cli.plainly(&verify).await.unwrap();
@@ -122,10 +122,10 @@ async fn every_chain_is_whole(scene: &Scene) {
 }
 
 /// Flags for a command that asks a node.
-fn operator(scene: &Scene, door: SocketAddr) -> Vec<&'static str> {
+fn operator(scene: &Scene, listener: SocketAddr) -> Vec<&'static str> {
     let ClientTls { cert, key, ca } = scene.world.cluster.manifest().admin();
     let file = |path: PathBuf| path.to_str().unwrap().to_owned();
-    let flags = ["--endpoint".to_owned(), format!("https://{door}"), "--ca".to_owned(), file(ca)];
+    let flags = ["--endpoint".to_owned(), format!("https://{listener}"), "--ca".to_owned(), file(ca)];
     let flags = flags.into_iter().chain(["--cert".to_owned(), file(cert), "--key".to_owned(), file(key)]);
     flags.map(|flag| -> &'static str { flag.leak() }).collect()
 }

@@ -24,7 +24,7 @@ const OVERLAY: &str = "api: {tls: API_TLS}\npeer: {tls: PEER_TLS}\n";
 const SIGNED_MIN: usize = 30;
 
 /// The TLS configurations that a step may change.
-const DOORS: [&str; 3] = ["api", "peer", "peer-outgoing"];
+const LISTENERS: [&str; 3] = ["api", "peer", "peer-outgoing"];
 
 /// Connections to each node that a client holds open when it is revoked.
 const HELD: usize = 4;
@@ -94,8 +94,8 @@ async fn without_failure(world: &World, load: Steady) {
 async fn reloads(world: &World) -> Vec<f64> {
     let mut counts = Vec::new();
     for node in NODES {
-        for door in DOORS {
-            let labels = [format!("door=\"{door}\""), "outcome=\"reloaded\"".to_owned()];
+        for listener in LISTENERS {
+            let labels = [format!("door=\"{listener}\""), "outcome=\"reloaded\"".to_owned()];
             counts
                 .push(world.metric(node, "consigner_tls_reloads_total", &labels.each_ref().map(String::as_str)).await);
         }
@@ -168,18 +168,18 @@ async fn a_revoked_client_is_out(world: &World, next: &Credentials, leaver: &Ide
 }
 
 /// Calls until the node stops answering, and returns the time of the last answer.
-async fn talk(caller: Caller, door: SocketAddr) -> Instant {
+async fn talk(caller: Caller, listener: SocketAddr) -> Instant {
     let (begun, client) = (Instant::now(), caller.keeping(1));
     let mut last = begun;
-    while upcheck(&client, door).await == Some(200) {
+    while upcheck(&client, listener).await == Some(200) {
         last = Instant::now();
         assert!(last - begun < DEADLINE, "a revoked client is still served");
     }
     last
 }
 
-async fn upcheck(client: &HttpsClient, door: SocketAddr) -> Option<u16> {
-    let url = format!("https://{door}/upcheck");
+async fn upcheck(client: &HttpsClient, listener: SocketAddr) -> Option<u16> {
+    let url = format!("https://{listener}/upcheck");
     let answer = client.request(Method::GET, &url, &[], bytes::Bytes::new(), CALL_DEADLINE).await;
     answer.ok().map(|answer| answer.status.as_u16())
 }
@@ -192,7 +192,7 @@ async fn every_step_is_recorded(world: &World, leaver: &Identity) {
         let dir = world.cluster.dir().join(format!("node{node}/data"));
         let show = ["audit", "show", "--json", "--data-dir", dir.to_str().unwrap(), "--operation"];
         let read = world.cli.plainly(&[&show[..], &["tls_reload", "--outcome", "done"]].concat()).await.unwrap();
-        assert!(read.stdout.lines().count() >= 2 * DOORS.len(), "node {node}: {}{}", read.stdout, read.stderr);
+        assert!(read.stdout.lines().count() >= 2 * LISTENERS.len(), "node {node}: {}{}", read.stdout, read.stderr);
         let out = ["connection", "--outcome", "refused", "--identity", &leaver.leaf.fingerprint];
         let out = world.cli.plainly(&[&show[..], &out].concat()).await.unwrap();
         assert!(out.stdout.lines().count() >= HELD, "node {node}: {}{}", out.stdout, out.stderr);

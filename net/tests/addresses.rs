@@ -40,8 +40,9 @@ async fn open(config: ListenerOptions, rules: Arc<AddressRules>, balancers: &[&s
         })
     };
     let balancers = (!balancers.is_empty()).then(|| Balancers::parse(balancers).unwrap());
-    let build =
-        |door: consigner_net::HttpListener| door.with_addresses(rules).on_refusal(listener).with_balancers(balancers);
+    let build = |server: consigner_net::HttpListener| {
+        server.with_addresses(rules).on_refusal(listener).with_balancers(balancers)
+    };
     (open_built(config, build, echo).await, told)
 }
 
@@ -74,17 +75,17 @@ async fn closed_after(mut stream: TcpStream, says: &[u8]) -> Vec<u8> {
 #[tokio::test]
 async fn a_stranger_is_closed_before_the_handshake_counted_logged_and_told() {
     let pki = Pki::new();
-    let (door, told) = open(config("strangers", pki.server()), rules(&["127.0.0.2", "10.0.0.0/8"]), &[]).await;
-    let stranger = TcpStream::connect(door.addr).await.unwrap();
+    let (server, told) = open(config("strangers", pki.server()), rules(&["127.0.0.2", "10.0.0.0/8"]), &[]).await;
+    let stranger = TcpStream::connect(server.addr).await.unwrap();
     let from = stranger.local_addr().unwrap();
     assert!(closed_after(stranger, b"\x16\x03\x01").await.is_empty(), "not even a TLS alert");
     assert_eq!(told.lock().unwrap().clone(), [(RefusalKind::Address, from, "address not allowed".to_owned())]);
-    assert_eq!((door.counters.address_refused.get(), door.counters.handshakes_failed.get()), (1, 0));
+    assert_eq!((server.counters.address_refused.get(), server.counters.handshakes_failed.get()), (1, 0));
     assert!(logs::warnings("strangers")[0].contains("address not allowed"));
     let client = pki.raw_client(Some(&pki.issue("alice")), &[&TLS13]);
-    let (answer, ..) = visit_over(connect_from([127, 0, 0, 2], door.addr).await, client).await.unwrap();
+    let (answer, ..) = visit_over(connect_from([127, 0, 0, 2], server.addr).await, client).await.unwrap();
     assert!(answer.contains("address: 127.0.0.2:"), "{answer}");
-    until("both to be gone", || door.counters.open() == 0).await;
+    until("both to be gone", || server.counters.open() == 0).await;
 }
 
 #[tokio::test]
@@ -95,8 +96,8 @@ async fn an_ipv4_client_of_an_ipv6_socket_is_told_as_ipv4() {
         eprintln!("SKIPPED: no IPv6 here: {error}");
         return;
     }
-    let (door, told) = open(config, rules(&["::1"]), &[]).await;
-    let stranger = match TcpStream::connect((Ipv4Addr::LOCALHOST, door.addr.port())).await {
+    let (server, told) = open(config, rules(&["::1"]), &[]).await;
+    let stranger = match TcpStream::connect((Ipv4Addr::LOCALHOST, server.addr.port())).await {
         Ok(stranger) => stranger,
         Err(error) => return eprintln!("SKIPPED: an IPv6 socket takes no IPv4 here: {error}"),
     };
@@ -109,11 +110,11 @@ async fn an_ipv4_client_of_an_ipv6_socket_is_told_as_ipv4() {
 async fn a_flood_of_strangers_writes_few_lines() {
     const FLOOD: usize = 200;
     let pki = Pki::new();
-    let (door, told) = open(config("stranger-flood", pki.server()), rules(&[]), &[]).await;
+    let (server, told) = open(config("stranger-flood", pki.server()), rules(&[]), &[]).await;
     for _ in 0..FLOOD {
-        closed_after(TcpStream::connect(door.addr).await.unwrap(), b"").await;
+        closed_after(TcpStream::connect(server.addr).await.unwrap(), b"").await;
     }
-    assert_eq!((door.counters.address_refused.get(), told.lock().unwrap().len()), (FLOOD as u64, FLOOD));
+    assert_eq!((server.counters.address_refused.get(), told.lock().unwrap().len()), (FLOOD as u64, FLOOD));
     let single = || logs::warnings("stranger-flood").iter().filter(|line| !line.contains("count=")).count();
     assert!(single() < FLOOD, "{} lines", single());
 }
@@ -122,18 +123,18 @@ async fn a_flood_of_strangers_writes_few_lines() {
 async fn a_policy_narrows_and_cuts_those_it_no_longer_allows() {
     let pki = Pki::new();
     let rules = rules(&["127.0.0.0/8"]);
-    let (door, told) = open(config("policy", pki.server()), rules.clone(), &[]).await;
+    let (server, told) = open(config("policy", pki.server()), rules.clone(), &[]).await;
     let client = pki.https("client");
     let ask = || {
-        let (client, url) = (client.clone(), door.url("/"));
+        let (client, url) = (client.clone(), server.url("/"));
         async move { client.request(Method::GET, &url, &[], Bytes::new(), LONG).await }
     };
     ask().await.unwrap();
     rules.set_policy(list(&["127.0.0.0/8", "192.0.2.0/24"]));
     ask().await.unwrap();
-    assert_eq!((door.counters.accepted.get(), door.counters.expelled.get()), (1, 0), "still the first connection");
+    assert_eq!((server.counters.accepted.get(), server.counters.expelled.get()), (1, 0), "still the first connection");
     rules.set_policy(list(&["192.0.2.0/24"]));
-    until("the connection to be cut", || door.counters.expelled.get() == 1 && door.counters.open() == 0).await;
+    until("the connection to be cut", || server.counters.expelled.get() == 1 && server.counters.open() == 0).await;
     ask().await.expect_err("not from here");
     let kinds: Vec<RefusalKind> = told.lock().unwrap().iter().map(|(kind, ..)| *kind).collect();
     assert_eq!(kinds, [RefusalKind::Expelled, RefusalKind::Address]);
@@ -145,15 +146,15 @@ async fn a_policy_narrows_and_cuts_those_it_no_longer_allows() {
 async fn a_balancer_names_its_client() {
     let pki = Pki::new();
     let allowed = rules(&["192.0.2.0/24", "127.0.0.3"]);
-    let (door, told) = open(config("behind", pki.server()), allowed, &["127.0.0.9"]).await;
+    let (server, told) = open(config("behind", pki.server()), allowed, &["127.0.0.9"]).await;
     let client = || pki.raw_client(Some(&pki.issue("alice")), &[&TLS13]);
 
-    let mut stream = connect_from(BALANCER, door.addr).await;
+    let mut stream = connect_from(BALANCER, server.addr).await;
     stream.write_all(&header([192, 0, 2, 7])).await.unwrap();
     let (answer, ..) = visit_over(stream, client()).await.unwrap();
     assert!(answer.contains("address: 192.0.2.7:443\r\n"), "{answer}");
 
-    let mut stream = connect_from(BALANCER, door.addr).await;
+    let mut stream = connect_from(BALANCER, server.addr).await;
     for byte in header([192, 0, 2, 8]) {
         stream.write_all(&[byte]).await.unwrap();
         stream.flush().await.unwrap();
@@ -162,15 +163,15 @@ async fn a_balancer_names_its_client() {
     let (answer, ..) = visit_over(stream, client()).await.unwrap();
     assert!(answer.contains("address: 192.0.2.8:443\r\n"), "{answer}");
 
-    let (answer, ..) = visit_over(connect_from([127, 0, 0, 3], door.addr).await, client()).await.unwrap();
+    let (answer, ..) = visit_over(connect_from([127, 0, 0, 3], server.addr).await, client()).await.unwrap();
     assert!(answer.contains("address: 127.0.0.3:"), "who comes directly needs no header: {answer}");
 
-    assert!(closed_after(connect_from(BALANCER, door.addr).await, &header([198, 51, 100, 1])).await.is_empty());
+    assert!(closed_after(connect_from(BALANCER, server.addr).await, &header([198, 51, 100, 1])).await.is_empty());
     let outside = ("198.51.100.1:443".parse().unwrap(), "address not allowed".to_owned());
     until("the refusal", || !told.lock().unwrap().is_empty()).await;
     assert_eq!(told.lock().unwrap().clone(), [(RefusalKind::Address, outside.0, outside.1)]);
     assert!(logs::warnings("behind")[0].contains("peer=198.51.100.1:443"), "{:?}", logs::warnings("behind"));
-    visit(door.addr, client()).await.expect_err("127.0.0.1 is neither allowed nor a balancer");
+    visit(server.addr, client()).await.expect_err("127.0.0.1 is neither allowed nor a balancer");
 }
 
 #[tokio::test]
@@ -179,7 +180,7 @@ async fn headers_are_required_of_balancers_and_refused_from_others() {
     let mut config = config("headers", pki.server());
     config.limits.first_byte_timeout = SHORT;
     config.limits.handshake_timeout = SHORT;
-    let (door, told) = open(config, rules(&["*"]), &["127.0.0.9"]).await;
+    let (server, told) = open(config, rules(&["*"]), &["127.0.0.9"]).await;
     let mut twice = header([192, 0, 2, 7]);
     twice.extend(header([192, 0, 2, 7]));
     let whole = header([192, 0, 2, 7]);
@@ -196,15 +197,15 @@ async fn headers_are_required_of_balancers_and_refused_from_others() {
         ([127, 0, 0, 1], whole, "a PROXY header where none belongs"),
     ] {
         let before = told.lock().unwrap().len();
-        closed_after(connect_from(source, door.addr).await, &says).await;
+        closed_after(connect_from(source, server.addr).await, &says).await;
         until("the refusal", || told.lock().unwrap().len() > before).await;
         let (kind, _, said) = told.lock().unwrap().last().unwrap().clone();
         assert!(kind == RefusalKind::Unproved && said.contains(reason), "{reason:?} is missing in {said:?}");
     }
-    let failed = door.counters.handshakes_failed.get();
-    drop(connect_from(BALANCER, door.addr).await);
-    until("the health check to be gone", || door.counters.open() == 0).await;
-    assert_eq!(door.counters.handshakes_failed.get(), failed, "a balancer that only looks is no refusal");
+    let failed = server.counters.handshakes_failed.get();
+    drop(connect_from(BALANCER, server.addr).await);
+    until("the health check to be gone", || server.counters.open() == 0).await;
+    assert_eq!(server.counters.handshakes_failed.get(), failed, "a balancer that only looks is no refusal");
 }
 
 #[tokio::test]
@@ -212,9 +213,9 @@ async fn no_list_shuts_out_the_health_checks_of_a_balancer() {
     const LOCAL: &[u8] = b"\r\n\r\n\0\r\nQUIT\n\x20\0\0\0";
     let pki = Pki::new();
     let rules = rules(&["*"]);
-    let (door, told) = open(config("local", pki.server()), rules.clone(), &["127.0.0.9"]).await;
+    let (server, told) = open(config("local", pki.server()), rules.clone(), &["127.0.0.9"]).await;
     let answer_to = async |header: &[u8]| {
-        let mut stream = connect_from(BALANCER, door.addr).await;
+        let mut stream = connect_from(BALANCER, server.addr).await;
         stream.write_all(header).await.unwrap();
         visit_over(stream, pki.raw_client(Some(&pki.issue("checker")), &[&TLS13])).await.unwrap().0
     };
@@ -227,6 +228,6 @@ async fn no_list_shuts_out_the_health_checks_of_a_balancer() {
         assert!(answer.contains("address: 127.0.0.9:") && answer.contains("health-only"), "{answer}");
     }
     assert!(!answer_to(&header([192, 0, 2, 7])).await.contains("health-only"));
-    assert!(closed_after(connect_from(BALANCER, door.addr).await, &header([198, 51, 100, 1])).await.is_empty());
+    assert!(closed_after(connect_from(BALANCER, server.addr).await, &header([198, 51, 100, 1])).await.is_empty());
     until("the refusal", || told.lock().unwrap().iter().any(|(kind, ..)| *kind == RefusalKind::Address)).await;
 }

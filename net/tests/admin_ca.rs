@@ -62,19 +62,19 @@ async fn who(request: Request<Incoming>) -> Response<Full<Bytes>> {
     answer
 }
 
-async fn is_admin(client: &HttpsClient, door: &Open) -> Result<bool, consigner_net::ClientError> {
-    let answer = client.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await?;
+async fn is_admin(client: &HttpsClient, server: &Open) -> Result<bool, consigner_net::ClientError> {
+    let answer = client.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await?;
     Ok(answer.headers["admin"] == "true")
 }
 
 #[tokio::test]
 async fn a_certificate_of_either_ca_gets_in_and_only_one_makes_an_administrator() {
     let (cas, foreign) = (Cas::new(), Pki::named("staking ca"));
-    let door = open_with(config("two-cas", Some(load(cas.tls()))), who).await;
+    let server = open_with(config("two-cas", Some(load(cas.tls()))), who).await;
     for only in [&TLS12, &TLS13] {
         let enter = async |pki: &Pki, name: &str| {
             let identity = pki.issue(name);
-            visit(door.addr, cas.clients.raw_client(Some(&identity), &[only])).await.map(|(answer, ..)| answer)
+            visit(server.addr, cas.clients.raw_client(Some(&identity), &[only])).await.map(|(answer, ..)| answer)
         };
         assert!(enter(&cas.clients, "vc").await.unwrap().contains("admin: false"));
         // The same name: only the issuer counts.
@@ -88,9 +88,9 @@ async fn a_certificate_of_either_ca_gets_in_and_only_one_makes_an_administrator(
 async fn administrators_are_checked_like_everybody() {
     let cas = Cas::new();
     let crls = vec![cas.clients.crl("clients.pem", &List::of(&[1])), cas.admins.crl("admins.pem", &List::of(&[2]))];
-    let door = open_with(config("checked-admins", Some(load(ListenerTls { crls, ..cas.tls() }))), who).await;
+    let server = open_with(config("checked-admins", Some(load(ListenerTls { crls, ..cas.tls() }))), who).await;
     let enter = async |identity: Identity| {
-        let visited = visit(door.addr, cas.clients.raw_client(Some(&identity), &[&TLS13])).await;
+        let visited = visit(server.addr, cas.clients.raw_client(Some(&identity), &[&TLS13])).await;
         visited.map(|(answer, ..)| answer.contains("admin: true"))
     };
     // The lists of two CAs of one name are not mixed up.
@@ -106,7 +106,7 @@ async fn administrators_are_checked_like_everybody() {
         .admins
         .issue_with("misused", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
     enter(misused).await.expect_err("a server's");
-    until("the refusals", || door.counters.handshakes_failed.get() == 5).await;
+    until("the refusals", || server.counters.handshakes_failed.get() == 5).await;
     for reason in ["Revoked", "expired", "not valid yet", "client authentication"] {
         until(reason, || logs::warnings("checked-admins").iter().any(|line| line.contains(reason))).await;
     }
@@ -129,9 +129,9 @@ async fn known_clients_and_an_admin_ca_go_together() {
         ReloadableTls::load(ListenerTls { admin_ca: None, ..tls.clone() }, ALPN_API),
         Err(TlsError::Unusable(why)) if why.contains("but no client CA")
     ));
-    let door = open_with(config("pins-and-admins", Some(load(tls))), who).await;
+    let server = open_with(config("pins-and-admins", Some(load(tls))), who).await;
     let enter = async |identity: &Identity| {
-        let visited = visit(door.addr, cas.clients.raw_client(Some(identity), &[&TLS13])).await;
+        let visited = visit(server.addr, cas.clients.raw_client(Some(identity), &[&TLS13])).await;
         visited.map(|(answer, ..)| answer.contains("admin: true"))
     };
     assert!(!enter(&pinned).await.unwrap());
@@ -144,10 +144,10 @@ async fn known_clients_and_an_admin_ca_go_together() {
 async fn where_a_certificate_is_optional_nobody_is_no_administrator() {
     let cas = Cas::new();
     let tls = load(ListenerTls { client_auth: ClientAuth::Optional, ..cas.tls() });
-    let door = open_with(config("optional-admins", Some(tls)), who).await;
+    let server = open_with(config("optional-admins", Some(tls)), who).await;
     let admin = cas.admins.issue("admin");
     for (identity, expected) in [(None, "admin: false"), (Some(&admin), "admin: true")] {
-        let (answer, ..) = visit(door.addr, cas.clients.raw_client(identity, &[&TLS13])).await.unwrap();
+        let (answer, ..) = visit(server.addr, cas.clients.raw_client(identity, &[&TLS13])).await.unwrap();
         assert!(answer.contains(expected), "{answer}");
     }
 }
@@ -156,13 +156,13 @@ async fn where_a_certificate_is_optional_nobody_is_no_administrator() {
 async fn a_reload_judges_the_mark_of_open_connections_anew() {
     let cas = Cas::new();
     let tls = load(cas.tls());
-    let door = open_with(config("mark", Some(tls.clone())), who).await;
+    let server = open_with(config("mark", Some(tls.clone())), who).await;
     let (vc, admin) = (cas.client(&cas.clients, "vc"), cas.client(&cas.admins, "admin"));
-    assert!(!is_admin(&vc, &door).await.unwrap());
-    assert!(is_admin(&admin, &door).await.unwrap());
+    assert!(!is_admin(&vc, &server).await.unwrap());
+    assert!(is_admin(&admin, &server).await.unwrap());
     tls.reload().unwrap();
-    assert!(is_admin(&admin, &door).await.unwrap());
-    let accepted = door.counters.accepted.get();
+    assert!(is_admin(&admin, &server).await.unwrap());
+    let accepted = server.counters.accepted.get();
 
     // Now everybody's CA is the administrators', too.
     let bundle = |of: &[&Pki]| of.iter().map(|pki| std::fs::read_to_string(&pki.ca_file).unwrap()).collect::<String>();
@@ -171,16 +171,16 @@ async fn a_reload_judges_the_mark_of_open_connections_anew() {
     std::fs::write(&cas.admins.ca_file, &both).unwrap();
     tls.reload().unwrap();
     let end = std::time::Instant::now() + support::PATIENCE;
-    while !is_admin(&vc, &door).await.unwrap() {
+    while !is_admin(&vc, &server).await.unwrap() {
         assert!(std::time::Instant::now() < end, "the mark is never raised");
     }
-    assert_eq!(door.counters.accepted.get(), accepted, "on the connections that stood");
+    assert_eq!(server.counters.accepted.get(), accepted, "on the connections that stood");
 
     std::fs::write(&cas.admins.ca_file, only_admins).unwrap();
     tls.reload().unwrap();
-    until("the one that lost it to be cut", || door.counters.expelled.get() == 1).await;
-    assert!(!is_admin(&vc, &door).await.unwrap(), "comes back as nobody special");
-    assert!(is_admin(&admin, &door).await.unwrap());
+    until("the one that lost it to be cut", || server.counters.expelled.get() == 1).await;
+    assert!(!is_admin(&vc, &server).await.unwrap(), "comes back as nobody special");
+    assert!(is_admin(&admin, &server).await.unwrap());
     let line = &logs::warnings("mark")[0];
     assert!(line.contains("no longer of an administrators' CA") && line.contains("vc sha256:"), "{line}");
 }
@@ -192,7 +192,7 @@ async fn an_administrator_that_is_revoked_is_cut_in_the_middle_of_a_request() {
     let tls = load(ListenerTls { crls, ..cas.tls() });
     let entered = Arc::new(Notify::new());
     let told = entered.clone();
-    let door = open_with(config("cut-admin", Some(tls.clone())), move |_request| {
+    let server = open_with(config("cut-admin", Some(tls.clone())), move |_request| {
         let told = told.clone();
         async move {
             told.notify_one();
@@ -203,13 +203,13 @@ async fn an_administrator_that_is_revoked_is_cut_in_the_middle_of_a_request() {
     let Identity { cert, key } = cas.admins.issue_numbered("admin", 7);
     let files = ClientTls { cert, key, ca: cas.clients.ca_file.clone() };
     let config = client_config(&files, ALPN_PEER).unwrap();
-    let channel = PeerChannel::new(door.host_port(), "localhost".to_owned(), config).unwrap();
+    let channel = PeerChannel::new(server.host_port(), "localhost".to_owned(), config).unwrap();
     let call = tokio::spawn(async move { channel.call("/", &[], Bytes::new(), LONG, 1000).await });
     entered.notified().await;
     cas.admins.crl("admins.pem", &List::of(&[7]));
     tls.reload().unwrap();
     call.await.unwrap().expect_err("cut");
-    assert_eq!(door.counters.expelled.get(), 1);
+    assert_eq!(server.counters.expelled.get(), 1);
 }
 
 #[test]

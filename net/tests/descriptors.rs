@@ -12,11 +12,11 @@ use support::{config, logs, open, until};
 use tokio::net::TcpStream;
 
 #[tokio::test]
-async fn no_descriptors_left_neither_kills_nor_spins_the_door() {
+async fn no_descriptors_left_neither_kills_nor_spins_the_listener() {
     let pki = Pki::new();
-    let door = open(config("descriptors", None)).await;
+    let server = open(config("descriptors", None)).await;
     let client = pki.https("client");
-    let url = format!("http://{}/", door.addr);
+    let url = format!("http://{}/", server.addr);
     client.request(Method::GET, &url, &[], Bytes::new(), LONG).await.unwrap();
 
     let open_now = std::fs::read_dir("/proc/self/fd").unwrap().count() as u64;
@@ -24,17 +24,17 @@ async fn no_descriptors_left_neither_kills_nor_spins_the_door() {
     setrlimit(Resource::Nofile, Rlimit { current: Some(open_now + 20), ..before }).unwrap();
     // Each caller takes one descriptor, and one more at the listener, which runs out while callers still connect.
     let (began, mut callers) = (std::time::Instant::now(), Vec::new());
-    while let Ok(stream) = TcpStream::connect(door.addr).await {
+    while let Ok(stream) = TcpStream::connect(server.addr).await {
         callers.push(stream);
     }
-    until("the door to notice", || !logs::warnings("descriptors").is_empty()).await;
+    until("the listener to notice", || !logs::warnings("descriptors").is_empty()).await;
     let lines = logs::warnings("descriptors");
     assert!(lines[0].contains("cannot accept connections") && lines[0].contains("Too many open files"), "{lines:?}");
 
-    until("the door to try again", || door.counters.accept_errors.get() >= 5).await;
+    until("the listener to try again", || server.counters.accept_errors.get() >= 5).await;
     // Ten tries a second, not as many as a core can make.
-    let (tries, tenths) = (u128::from(door.counters.accept_errors.get()), began.elapsed().as_millis() / 100);
-    assert!(tries <= tenths + 2, "{tries} tries in {tenths} tenths of a second: the door spins");
+    let (tries, tenths) = (u128::from(server.counters.accept_errors.get()), began.elapsed().as_millis() / 100);
+    assert!(tries <= tenths + 2, "{tries} tries in {tenths} tenths of a second: the listener spins");
 
     drop(callers);
     setrlimit(Resource::Nofile, before).unwrap();

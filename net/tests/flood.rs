@@ -51,12 +51,12 @@ impl Flood {
     }
 }
 
-async fn serves(door: &Open, pki: &Pki) {
+async fn serves(server: &Open, pki: &Pki) {
     for round in 0..HONEST {
         let mut refusals = Vec::new();
         while refusals.len() < TRIES {
             let honest = pki.https("honest");
-            match honest.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await {
+            match honest.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await {
                 Ok(answer) => {
                     assert_eq!(answer.status, StatusCode::OK);
                     break;
@@ -74,13 +74,13 @@ async fn silent_flood(name: &str, limits: ListenerLimits) {
     let mut config = config(name, pki.server());
     let callers = limits.waiting_max / 4 + 30;
     config.limits = limits;
-    let door = open(config).await;
-    let flood = Flood::new(door.addr, callers, b"");
-    until("the flood to be displaced", || door.counters.refused_full.get() > 0).await;
+    let server = open(config).await;
+    let flood = Flood::new(server.addr, callers, b"");
+    until("the flood to be displaced", || server.counters.refused_full.get() > 0).await;
     let before = flood.opened();
-    serves(&door, &pki).await;
+    serves(&server, &pki).await;
     until("the flood to come again", || flood.opened() > before + callers as u64).await;
-    let open = door.counters.open() as usize;
+    let open = server.counters.open() as usize;
     assert!(open < callers + HONEST, "{open} are open");
     // Those that were not evicted ran into their deadline.
     let lines = logs::warnings(name);
@@ -88,12 +88,12 @@ async fn silent_flood(name: &str, limits: ListenerLimits) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn silent_callers_do_not_stop_the_door_between_nodes() {
+async fn silent_callers_do_not_stop_the_listener_between_nodes() {
     silent_flood("silent-peer", ListenerLimits::peer()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn silent_callers_do_not_stop_the_door_of_clients() {
+async fn silent_callers_do_not_stop_the_listener_of_clients() {
     silent_flood("silent-api", ListenerLimits::default()).await;
 }
 
@@ -104,14 +104,14 @@ async fn silent_callers_below_the_cap_hold_no_handshake() {
     // None of them ends by itself before an honest caller gives up.
     (config.limits.handshakes_max, config.limits.first_byte_timeout) = (1, 4 * LONG);
     config.limits.handshake_timeout = 4 * LONG;
-    let door = open(config).await;
+    let server = open(config).await;
     let mut silent = Vec::new();
     for _ in 0..60 {
-        silent.push(TcpStream::connect(door.addr).await.unwrap());
+        silent.push(TcpStream::connect(server.addr).await.unwrap());
     }
-    until("all of them to be in", || door.counters.open() == 60).await;
-    serves(&door, &pki).await;
-    assert_eq!(door.counters.refused_full.get(), 0);
+    until("all of them to be in", || server.counters.open() == 60).await;
+    serves(&server, &pki).await;
+    assert_eq!(server.counters.refused_full.get(), 0);
 }
 
 #[tokio::test]
@@ -120,14 +120,14 @@ async fn who_stops_in_its_handshake_makes_room() {
     let pki = Pki::new();
     let mut config = config("halfway", pki.server());
     (config.limits.handshakes_max, config.limits.handshake_timeout) = (4, 4 * LONG);
-    let door = open(config).await;
-    let mut halfway = TcpStream::connect(door.addr).await.unwrap();
+    let server = open(config).await;
+    let mut halfway = TcpStream::connect(server.addr).await.unwrap();
     halfway.write_all(HALF_A_HELLO).await.unwrap();
-    until("it to be in", || door.counters.open() == 1).await;
+    until("it to be in", || server.counters.open() == 1).await;
     // One source may hold one of the four slots.
     let honest = pki.https("honest");
-    let answer = honest.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await;
+    let answer = honest.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await;
     assert_eq!(answer.unwrap().status, StatusCode::OK);
-    assert_eq!(door.counters.refused_full.get(), 1);
+    assert_eq!(server.counters.refused_full.get(), 1);
     assert!(logs::warnings("halfway")[0].contains("slow in its handshake"), "{:?}", logs::warnings("halfway"));
 }

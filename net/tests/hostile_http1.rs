@@ -22,7 +22,7 @@ const SHORT: Duration = Duration::from_millis(300);
 
 /// A listener that counts the requests that reach the program, with their bodies.
 struct Counting {
-    door: Open,
+    listener: Open,
     served: Arc<AtomicUsize>,
 }
 
@@ -30,7 +30,7 @@ impl Counting {
     async fn open(config: ListenerOptions) -> Self {
         let served = Arc::new(AtomicUsize::new(0));
         let count = served.clone();
-        let door = open_with(config, move |request| {
+        let listener = open_with(config, move |request| {
             let count = count.clone();
             async move {
                 let path = request.uri().path().to_owned();
@@ -46,7 +46,7 @@ impl Counting {
             }
         })
         .await;
-        Self { door, served }
+        Self { listener, served }
     }
 
     fn served(&self) -> usize {
@@ -55,7 +55,7 @@ impl Counting {
 
     /// Everything that is answered to these bytes until the listener closes the connection.
     async fn says(&self, bytes: &[u8]) -> String {
-        let mut stream = TcpStream::connect(self.door.addr).await.unwrap();
+        let mut stream = TcpStream::connect(self.listener.addr).await.unwrap();
         // A listener that has refused a head does not read the rest.
         let _cut_short = stream.write_all(bytes).await;
         let mut answer = Vec::new();
@@ -78,7 +78,7 @@ fn limited(name: &str, change: impl FnOnce(&mut ListenerLimits)) -> ListenerOpti
 
 #[tokio::test]
 async fn malformed_requests_get_a_4xx_and_a_closed_connection_and_reach_nobody() {
-    let door = Counting::open(config("malformed", None)).await;
+    let server = Counting::open(config("malformed", None)).await;
     let post = |headers: &str| format!("POST /x HTTP/1.1\r\nHost: a\r\n{headers}\r\nhello");
     let chunked = |body: &str| format!("POST /x HTTP/1.1\r\nHost: a\r\nTransfer-Encoding: chunked\r\n\r\n{body}");
     for (what, request) in [
@@ -117,18 +117,18 @@ async fn malformed_requests_get_a_4xx_and_a_closed_connection_and_reach_nobody()
         ("an endless trailer", chunked(&format!("0\r\nX: {}\r\n\r\n", "x".repeat(200_000)))),
         ("a TLS greeting", "\x16\x03\x01\x02\x00\x01\x00\x01\r\n\r\n".to_owned()),
     ] {
-        let answer = door.says(request.as_bytes()).await;
+        let answer = server.says(request.as_bytes()).await;
         let is_4xx = answer.starts_with("HTTP/1.1 4") || answer.starts_with("HTTP/1.0 4");
         assert!(is_4xx || answer.is_empty(), "{what}: {answer}");
-        assert_eq!(door.served(), 0, "{what} reached the program");
+        assert_eq!(server.served(), 0, "{what} reached the program");
     }
-    door.serves_others().await;
-    assert_eq!(door.served(), 1);
+    server.serves_others().await;
+    assert_eq!(server.served(), 1);
 }
 
 #[tokio::test]
 async fn whatever_two_parsers_could_split_differently_is_one_request() {
-    let door = Counting::open(config("smuggling", None)).await;
+    let server = Counting::open(config("smuggling", None)).await;
     let smuggled = "GET /smuggled HTTP/1.1\r\nHost: a\r\n\r\n";
     let both = "POST /x HTTP/1.1\r\nHost: a\r\n";
     for (what, request) in [
@@ -162,9 +162,9 @@ async fn whatever_two_parsers_could_split_differently_is_one_request() {
             ),
         ),
     ] {
-        let before = door.served();
-        let answer = door.says(request.as_bytes()).await;
-        assert_eq!(door.served(), before + 1, "{what}: {answer}");
+        let before = server.served();
+        let answer = server.says(request.as_bytes()).await;
+        assert_eq!(server.served(), before + 1, "{what}: {answer}");
         assert_eq!(answer.matches("path: /").count(), 1, "{what}: {answer}");
         assert!(answer.contains("path: /x\r\n"), "{what}: {answer}");
     }
@@ -172,7 +172,7 @@ async fn whatever_two_parsers_could_split_differently_is_one_request() {
 
 #[tokio::test]
 async fn oversized_heads_are_refused_before_they_are_whole() {
-    let door = Counting::open(config("oversized", None)).await;
+    let server = Counting::open(config("oversized", None)).await;
     let before = resident_mib();
     let head = |more: &str| format!("GET / HTTP/1.1\r\nHost: a\r\n{more}\r\n\r\n");
     for (what, request) in [
@@ -183,40 +183,40 @@ async fn oversized_heads_are_refused_before_they_are_whole() {
         ("a long method", format!("{} / HTTP/1.1\r\n\r\n", "G".repeat(1 << 20))),
         ("an endless line", "x".repeat(32 << 20)),
     ] {
-        let answer = door.says(request.as_bytes()).await;
+        let answer = server.says(request.as_bytes()).await;
         assert!(answer.starts_with("HTTP/1.1 4") || answer.is_empty(), "{what}: {}", &answer[..answer.len().min(200)]);
-        assert_eq!(door.served(), 0, "{what}");
+        assert_eq!(server.served(), 0, "{what}");
     }
-    door.serves_others().await;
+    server.serves_others().await;
     assert!(resident_mib() < before + 128, "{} MiB after {before}", resident_mib());
 }
 
 #[tokio::test]
 async fn a_body_that_stops_is_cut_and_one_that_is_longer_than_it_says_ends_there() {
-    let door = Counting::open(limited("slow-body", |limits| limits.stall_timeout = SHORT)).await;
+    let server = Counting::open(limited("slow-body", |limits| limits.stall_timeout = SHORT)).await;
     let begin = "POST /x HTTP/1.1\r\nHost: a\r\n";
     for body in
         ["Content-Length: 1000\r\n\r\nhello", "Transfer-Encoding: chunked\r\n\r\n5\r\nhel", "Content-Length: 1\r\n\r\n"]
     {
-        let before = door.door.counters.cut.get();
-        let answer = door.says(format!("{begin}{body}").as_bytes()).await;
-        assert_eq!((answer.as_str(), door.served()), ("", 0), "{body}");
-        until("the cut", || door.door.counters.cut.get() == before + 1).await;
+        let before = server.listener.counters.cut.get();
+        let answer = server.says(format!("{begin}{body}").as_bytes()).await;
+        assert_eq!((answer.as_str(), server.served()), ("", 0), "{body}");
+        until("the cut", || server.listener.counters.cut.get() == before + 1).await;
     }
-    let answer = door.says(format!("{begin}Content-Length: 2\r\n\r\nhi<garbage>\r\n\r\n").as_bytes()).await;
+    let answer = server.says(format!("{begin}Content-Length: 2\r\n\r\nhi<garbage>\r\n\r\n").as_bytes()).await;
     assert!(answer.starts_with("HTTP/1.1 200") && answer.contains("HTTP/1.1 400"), "{answer}");
-    assert_eq!(door.served(), 1);
+    assert_eq!(server.served(), 1);
 }
 
 #[tokio::test]
 async fn answers_that_nobody_reads_hold_little_memory_and_the_connection_is_cut() {
     let two_seconds = Duration::from_secs(2);
     let limits = |limits: &mut ListenerLimits| (limits.stall_timeout, limits.idle_timeout) = (two_seconds, two_seconds);
-    let door = Counting::open(limited("never-reads", limits)).await;
+    let server = Counting::open(limited("never-reads", limits)).await;
     let before = resident_mib();
     let body = "x".repeat(64 << 10);
     let request = format!("POST /x HTTP/1.1\r\nHost: a\r\nContent-Length: {}\r\n\r\n{body}", body.len());
-    let mut stream = TcpStream::connect(door.door.addr).await.unwrap();
+    let mut stream = TcpStream::connect(server.listener.addr).await.unwrap();
     // Pipelined: 4 GiB, if somebody took it all.
     let mut sent = 0;
     while sent < 65_536 {
@@ -227,8 +227,8 @@ async fn answers_that_nobody_reads_hold_little_memory_and_the_connection_is_cut(
     }
     assert!(sent < 65_536, "nothing held the caller up");
     assert!(resident_mib() < before + 128, "{} MiB after {before}, {sent} sent", resident_mib());
-    until("the connection to be gone", || door.door.counters.open() == 0).await;
-    door.serves_others().await;
+    until("the connection to be gone", || server.listener.counters.open() == 0).await;
+    server.serves_others().await;
 }
 
 #[tokio::test]
@@ -237,12 +237,12 @@ async fn a_handshake_byte_by_byte_ends_at_its_deadline_and_others_shake_hands_me
     let pki = Pki::new();
     let mut config = config("drip-handshake", pki.server());
     config.limits.handshake_timeout = Duration::from_secs(5);
-    let door = Counting::open(config).await;
+    let server = Counting::open(config).await;
     let hello = client_hello(&pki);
     let begun = Instant::now();
     let mut dripping = tokio::task::JoinSet::new();
     for _ in 0..DRIPPING {
-        let (addr, hello) = (door.door.addr, hello.clone());
+        let (addr, hello) = (server.listener.addr, hello.clone());
         dripping.spawn(async move {
             let mut stream = TcpStream::connect(addr).await.unwrap();
             for byte in hello.chunks(1) {
@@ -253,20 +253,20 @@ async fn a_handshake_byte_by_byte_ends_at_its_deadline_and_others_shake_hands_me
             }
             let mut rest = Vec::new();
             let _reset =
-                timeout(PATIENCE, stream.read_to_end(&mut rest)).await.expect("the door should have closed it");
+                timeout(PATIENCE, stream.read_to_end(&mut rest)).await.expect("the listener should have closed it");
         });
     }
-    until("all of them to be in", || door.door.counters.open() >= DRIPPING as u64).await;
+    until("all of them to be in", || server.listener.counters.open() >= DRIPPING as u64).await;
     for _ in 0..5 {
         let answer = HttpsClient::new(pki.client_tls("honest"), 0);
-        let answer = answer.request(Method::GET, &door.door.url("/"), &[], Bytes::new(), LONG).await.unwrap();
+        let answer = answer.request(Method::GET, &server.listener.url("/"), &[], Bytes::new(), LONG).await.unwrap();
         assert_eq!(answer.status, StatusCode::OK);
     }
     dripping.join_all().await;
     // At 50 ms per byte the greeting alone would take longer.
     assert!(Duration::from_millis(50) * u32::try_from(hello.len()).unwrap() > Duration::from_secs(10));
     assert!(begun.elapsed() >= Duration::from_secs(5), "they had their time");
-    until("their refusals", || door.door.counters.handshakes_failed.get() == DRIPPING as u64).await;
+    until("their refusals", || server.listener.counters.handshakes_failed.get() == DRIPPING as u64).await;
     assert!(logs::warnings("drip-handshake")[0].contains("handshake not finished within 5s"));
 }
 

@@ -30,43 +30,44 @@ fn limited(name: &str, pki: Option<&Pki>, change: impl FnOnce(&mut ListenerLimit
 /// Reads until the listener closes the connection, which it must do by itself.
 async fn read_to_end(stream: &mut TcpStream) -> Vec<u8> {
     let mut all = Vec::new();
-    let read = timeout(support::PATIENCE, stream.read_to_end(&mut all)).await.expect("the door should have closed it");
+    let read =
+        timeout(support::PATIENCE, stream.read_to_end(&mut all)).await.expect("the listener should have closed it");
     // A reset is an end, too.
     let _reset = read;
     all
 }
 
-async fn get(client: &HttpsClient, door: &Open) -> Result<StatusCode, consigner_net::ClientError> {
-    client.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await.map(|response| response.status)
+async fn get(client: &HttpsClient, server: &Open) -> Result<StatusCode, consigner_net::ClientError> {
+    client.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await.map(|response| response.status)
 }
 
 #[tokio::test]
 async fn a_caller_that_never_shakes_hands_is_closed_at_the_deadline() {
     let pki = Pki::new();
-    let door = open(limited("silent", Some(&pki), |limits| {
+    let server = open(limited("silent", Some(&pki), |limits| {
         limits.first_byte_timeout = SHORT;
         limits.handshake_timeout = SHORT;
     }))
     .await;
-    let mut silent = TcpStream::connect(door.addr).await.unwrap();
+    let mut silent = TcpStream::connect(server.addr).await.unwrap();
     assert!(read_to_end(&mut silent).await.is_empty());
-    let mut halfway = TcpStream::connect(door.addr).await.unwrap();
+    let mut halfway = TcpStream::connect(server.addr).await.unwrap();
     halfway.write_all(&[22, 3, 1, 2, 0, 1]).await.unwrap();
     read_to_end(&mut halfway).await;
     until("both lines", || logs::warnings("silent").len() == 2).await;
     let lines = logs::warnings("silent");
     assert!(lines[0].contains("no byte within 200ms"), "{}", lines[0]);
     assert!(lines[1].contains("handshake not finished within 200ms"), "{}", lines[1]);
-    until("both slots to be free", || door.counters.open() == 0).await;
+    until("both slots to be free", || server.counters.open() == 0).await;
 }
 
 #[tokio::test]
 async fn a_caller_that_is_slow_to_send_its_first_byte_is_served() {
     let pki = Pki::new();
-    let door = open(config("slow", pki.server())).await;
+    let server = open(config("slow", pki.server())).await;
     let client = pki.raw_client(Some(&pki.issue("slow")), &[&rustls::version::TLS13]);
-    let stream = TcpStream::connect(door.addr).await.unwrap();
-    timeout(Duration::from_millis(1500), stream.peek(&mut [0])).await.expect_err("the door waits");
+    let stream = TcpStream::connect(server.addr).await.unwrap();
+    timeout(Duration::from_millis(1500), stream.peek(&mut [0])).await.expect_err("the listener waits");
     let (answer, ..) = support::visit_over(stream, client).await.unwrap();
     assert!(answer.contains("peer: slow"), "{answer}");
 }
@@ -74,29 +75,29 @@ async fn a_caller_that_is_slow_to_send_its_first_byte_is_served() {
 #[tokio::test]
 async fn connections_over_the_cap_are_closed_at_once() {
     let pki = Pki::new();
-    let door = open(limited("cap", Some(&pki), |limits| limits.connections_max = 2)).await;
+    let server = open(limited("cap", Some(&pki), |limits| limits.connections_max = 2)).await;
     let (first, second) = (pki.https("first"), pki.https("second"));
-    get(&first, &door).await.unwrap();
-    get(&second, &door).await.unwrap();
+    get(&first, &server).await.unwrap();
+    get(&second, &server).await.unwrap();
     let third = pki.https("third");
-    get(&third, &door).await.expect_err("two are open and kept alive");
-    assert_eq!(door.counters.refused_full.get(), 1);
+    get(&third, &server).await.expect_err("two are open and kept alive");
+    assert_eq!(server.counters.refused_full.get(), 1);
     assert!(logs::warnings("cap")[0].contains("too many open connections"), "{:?}", logs::warnings("cap"));
-    assert_eq!(get(&first, &door).await.unwrap(), StatusCode::OK, "those who are in stay in");
+    assert_eq!(get(&first, &server).await.unwrap(), StatusCode::OK, "those who are in stay in");
     drop(first);
-    until("a free slot", || door.counters.open() == 1).await;
-    assert_eq!(get(&third, &door).await.unwrap(), StatusCode::OK);
+    until("a free slot", || server.counters.open() == 1).await;
+    assert_eq!(get(&third, &server).await.unwrap(), StatusCode::OK);
 }
 
 #[tokio::test]
 async fn a_silly_configuration_opens_all_the_same() {
     let pki = Pki::new();
     for (name, number) in [("unlimited", usize::MAX), ("least", 1)] {
-        let door = open(limited(name, Some(&pki), |limits| {
+        let server = open(limited(name, Some(&pki), |limits| {
             (limits.connections_max, limits.handshakes_max, limits.waiting_max) = (number, number, number);
         }))
         .await;
-        assert_eq!(get(&pki.https(name), &door).await.unwrap(), StatusCode::OK, "{name}");
+        assert_eq!(get(&pki.https(name), &server).await.unwrap(), StatusCode::OK, "{name}");
     }
 }
 
@@ -104,10 +105,10 @@ async fn a_silly_configuration_opens_all_the_same() {
 async fn a_flood_of_refusals_writes_few_lines_and_counts_the_rest() {
     const FLOOD: u64 = 60;
     let pki = Pki::new();
-    let door = open(config("flood", pki.server())).await;
+    let server = open(config("flood", pki.server())).await;
     let mut callers = tokio::task::JoinSet::new();
     for _ in 0..FLOOD {
-        let addr = door.addr;
+        let addr = server.addr;
         callers.spawn(async move {
             let mut stream = TcpStream::connect(addr).await.unwrap();
             stream.write_all(b"GET / HTTP/1.1\r\n\r\n").await.unwrap();
@@ -124,14 +125,14 @@ async fn a_flood_of_refusals_writes_few_lines_and_counts_the_rest() {
     };
     until("every refusal to be accounted for", || accounted().0 as u64 + accounted().1 == FLOOD).await;
     assert!(accounted().0 < FLOOD as usize, "nothing was suppressed");
-    assert_eq!(door.counters.handshakes_failed.get(), FLOOD);
+    assert_eq!(server.counters.handshakes_failed.get(), FLOOD);
 }
 
 #[tokio::test]
 async fn a_dripped_request_head_is_cut() {
     for (name, before) in [("drip-first", ""), ("drip-later", "GET / HTTP/1.1\r\nHost: a\r\n\r\n")] {
-        let door = open(limited(name, None, |limits| limits.head_timeout = SHORT)).await;
-        let mut stream = TcpStream::connect(door.addr).await.unwrap();
+        let server = open(limited(name, None, |limits| limits.head_timeout = SHORT)).await;
+        let mut stream = TcpStream::connect(server.addr).await.unwrap();
         stream.write_all(before.as_bytes()).await.unwrap();
         if !before.is_empty() {
             let mut start = [0; 15];
@@ -157,7 +158,7 @@ async fn a_dripped_request_head_is_cut() {
         })
         .await
         .unwrap();
-        until("the cut to be counted", || door.counters.cut.get() == 1 && door.counters.open() == 0).await;
+        until("the cut to be counted", || server.counters.cut.get() == 1 && server.counters.open() == 0).await;
     }
 }
 
@@ -165,21 +166,21 @@ async fn a_dripped_request_head_is_cut() {
 async fn an_idle_connection_is_closed_and_the_client_connects_again() {
     let pki = Pki::new();
     // Not so short that a busy machine takes the caller for idle before it has asked.
-    let door = open(limited("idle", Some(&pki), |limits| limits.idle_timeout = Duration::from_secs(1))).await;
+    let server = open(limited("idle", Some(&pki), |limits| limits.idle_timeout = Duration::from_secs(1))).await;
     let client = pki.https("client");
     for round in 1..=2 {
-        assert_eq!(get(&client, &door).await.unwrap(), StatusCode::OK);
-        assert_eq!(door.counters.accepted.get(), round);
-        until("the idle connection to be closed", || door.counters.open() == 0).await;
+        assert_eq!(get(&client, &server).await.unwrap(), StatusCode::OK);
+        assert_eq!(server.counters.accepted.get(), round);
+        until("the idle connection to be closed", || server.counters.open() == 0).await;
     }
-    assert_eq!(door.counters.cut.get(), 0, "idle is no fault");
+    assert_eq!(server.counters.cut.get(), 0, "idle is no fault");
 }
 
 #[tokio::test]
 async fn a_connection_does_not_outlive_its_certificate() {
     let pki = Pki::new();
     // A short head timeout makes the listener check its connections often.
-    let door = open(limited("outlive", Some(&pki), |limits| limits.head_timeout = SHORT)).await;
+    let server = open(limited("outlive", Some(&pki), |limits| limits.head_timeout = SHORT)).await;
     let now = || std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap().as_secs();
     let brief = |seconds: u64| {
         let end = now() + seconds;
@@ -192,15 +193,15 @@ async fn a_connection_does_not_outlive_its_certificate() {
     // A busy machine may need longer to connect than the certificate lives.
     for seconds in [3, 10, 30] {
         let (client, end) = brief(seconds);
-        match get(&client, &door).await {
+        match get(&client, &server).await {
             Ok(status) => assert_eq!(status, StatusCode::OK),
             Err(error) if now() < end => panic!("{error}"),
             Err(_expired) => continue,
         }
-        assert_eq!(door.counters.accepted.get(), 1, "the connection stands, or stood");
-        until("the connection to be closed", || door.counters.open() == 0).await;
+        assert_eq!(server.counters.accepted.get(), 1, "the connection stands, or stood");
+        until("the connection to be closed", || server.counters.open() == 0).await;
         assert!(now() >= end, "closed before its time");
-        get(&client, &door).await.expect_err("expired");
+        get(&client, &server).await.expect_err("expired");
         return;
     }
     panic!("no connection within 30 s");
@@ -234,57 +235,57 @@ impl Slow {
 async fn shutdown_lets_a_request_in_flight_finish() {
     let pki = Pki::new();
     let slow = Slow::default();
-    let door = slow.open(config("drain", pki.server())).await;
+    let server = slow.open(config("drain", pki.server())).await;
     let idle = pki.https("idle");
-    get(&idle, &door).await.unwrap();
-    let (busy, url) = (pki.https("busy"), door.url("/slow"));
+    get(&idle, &server).await.unwrap();
+    let (busy, url) = (pki.https("busy"), server.url("/slow"));
     let request =
         tokio::spawn(async move { busy.request(Method::POST, &url, &[], Bytes::from_static(b"duty"), LONG).await });
     slow.entered.notified().await;
-    door.shutdown.cancel();
-    let addr = door.addr;
+    server.shutdown.cancel();
+    let addr = server.addr;
     until("the listener to be closed", || std::net::TcpStream::connect(addr).is_err()).await;
-    until("the idle connection to be closed", || door.counters.open() == 1).await;
+    until("the idle connection to be closed", || server.counters.open() == 1).await;
     assert!(!request.is_finished());
     slow.go_on.notify_one();
     let response = request.await.unwrap().unwrap();
     assert_eq!((response.status, response.body.as_ref()), (StatusCode::OK, b"duty".as_slice()));
-    assert_eq!(door.served.await.unwrap(), 0, "nothing had to be cut");
+    assert_eq!(server.served.await.unwrap(), 0, "nothing had to be cut");
 }
 
 #[tokio::test]
 async fn shutdown_cuts_what_does_not_finish() {
     let pki = Pki::new();
     let slow = Slow::default();
-    let door = slow.open(limited("cut", Some(&pki), |limits| limits.drain_timeout = SHORT)).await;
-    let (busy, url) = (pki.https("busy"), door.url("/slow"));
+    let server = slow.open(limited("cut", Some(&pki), |limits| limits.drain_timeout = SHORT)).await;
+    let (busy, url) = (pki.https("busy"), server.url("/slow"));
     let request = tokio::spawn(async move { busy.request(Method::GET, &url, &[], Bytes::new(), LONG).await });
     slow.entered.notified().await;
-    assert_eq!(timeout(support::PATIENCE, door.close()).await.unwrap(), 1);
+    assert_eq!(timeout(support::PATIENCE, server.close()).await.unwrap(), 1);
     request.await.unwrap().expect_err("cut");
 }
 
 #[tokio::test]
-async fn a_plain_door_serves_metrics_and_names_nobody() {
-    let door = open(config("plain", None)).await;
+async fn a_plain_listener_serves_metrics_and_names_nobody() {
+    let server = open(config("plain", None)).await;
     let client = Pki::new().https("client");
-    let url = format!("http://{}/metrics", door.addr);
+    let url = format!("http://{}/metrics", server.addr);
     let response = client.request(Method::GET, &url, &[], Bytes::new(), LONG).await.unwrap();
     assert_eq!((response.status, response.headers["peer"].to_str().unwrap()), (StatusCode::OK, "anonymous"));
 }
 
 #[tokio::test]
 async fn a_taken_address_is_an_error_that_names_it() {
-    let door = open(config("first-here", None)).await;
+    let server = open(config("first-here", None)).await;
     let mut second = config("second", None);
-    second.addr = door.addr;
+    second.addr = server.addr;
     let error = consigner_net::HttpListener::bind(second).await.err().expect("the address is taken");
-    assert_eq!(error.to_string(), format!("the second listener cannot listen on {}", door.addr));
+    assert_eq!(error.to_string(), format!("the second listener cannot listen on {}", server.addr));
 }
 
 #[tokio::test]
 async fn answers_without_a_body_keep_their_status() {
     let pki = Pki::new();
-    let door = open_with(config("status", pki.server()), |_| async { status(StatusCode::NOT_FOUND) }).await;
-    assert_eq!(get(&pki.https("client"), &door).await.unwrap(), StatusCode::NOT_FOUND);
+    let server = open_with(config("status", pki.server()), |_| async { status(StatusCode::NOT_FOUND) }).await;
+    assert_eq!(get(&pki.https("client"), &server).await.unwrap(), StatusCode::NOT_FOUND);
 }

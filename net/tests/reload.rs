@@ -42,14 +42,14 @@ struct Watching {
 fn watch(handles: Vec<(&str, TlsHandle)>) -> Watching {
     metrics();
     let watcher =
-        TlsWatcher::new(handles.into_iter().map(|(door, handle)| (door.to_owned(), handle)).collect(), |_| {});
+        TlsWatcher::new(handles.into_iter().map(|(server, handle)| (server.to_owned(), handle)).collect(), |_| {});
     let stop = CancellationToken::new();
     tokio::spawn(watcher.clone().run(stop.clone()));
     Watching { watcher, _stop: stop.drop_guard() }
 }
 
-async fn call(client: &HttpsClient, door: &Open) -> Result<String, consigner_net::ClientError> {
-    let response = client.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await?;
+async fn call(client: &HttpsClient, server: &Open) -> Result<String, consigner_net::ClientError> {
+    let response = client.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await?;
     Ok(response.headers["peer"].to_str().unwrap().to_owned())
 }
 
@@ -77,23 +77,27 @@ async fn certificate_and_ca_roll_over_by_themselves_and_no_connection_is_dropped
     let (old, new) = (Pki::named("old"), Pki::named("new"));
     let files = old.server_files();
     let tls = ReloadableTls::load(files.clone(), ALPN_API).unwrap();
-    let door = open(config("rollover", Some(tls.clone()))).await;
+    let server = open(config("rollover", Some(tls.clone()))).await;
     let _watching = watch(vec![("rollover", tls.into())]);
     let (early, late) = (client_of(&old, "early", &[&old, &new]), client_of(&new, "late", &[&new]));
-    assert_eq!(call(&early, &door).await.unwrap(), "early");
-    call(&late, &door).await.expect_err("not trusted yet, and it does not trust");
+    assert_eq!(call(&early, &server).await.unwrap(), "early");
+    call(&late, &server).await.expect_err("not trusted yet, and it does not trust");
 
     std::fs::write(&files.client_ca, bundle(&[&old, &new])).unwrap();
     let ServerTls { cert, key, .. } = new.server_files();
     replace(&key, &files.key);
     replace(&cert, &files.cert);
     let end = std::time::Instant::now() + support::PATIENCE;
-    while call(&late, &door).await.is_err() {
+    while call(&late, &server).await.is_err() {
         assert!(std::time::Instant::now() < end, "never reloaded");
     }
-    let accepted = door.counters.accepted.get();
-    assert_eq!(call(&early, &door).await.unwrap(), "early");
-    assert_eq!((door.counters.accepted.get(), door.counters.expelled.get()), (accepted, 0), "on its first connection");
+    let accepted = server.counters.accepted.get();
+    assert_eq!(call(&early, &server).await.unwrap(), "early");
+    assert_eq!(
+        (server.counters.accepted.get(), server.counters.expelled.get()),
+        (accepted, 0),
+        "on its first connection"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -102,17 +106,17 @@ async fn no_request_fails_while_certificates_roll_over_again_and_again() {
     let pki = Pki::new();
     let files = pki.server_files();
     let tls = ReloadableTls::load(files.clone(), ALPN_API).unwrap();
-    let door = Arc::new(open(config("under-load", Some(tls.clone()))).await);
+    let server = Arc::new(open(config("under-load", Some(tls.clone()))).await);
     let watching = watch(vec![("under-load", tls.into())]);
     let stop = CancellationToken::new();
     let mut callers = tokio::task::JoinSet::new();
     // One caller keeps its connection, the others reconnect each time.
     for idle in [1, 0, 0] {
-        let (door, stop, tls) = (door.clone(), stop.clone(), pki.client_tls(&format!("caller-{idle}")));
+        let (server, stop, tls) = (server.clone(), stop.clone(), pki.client_tls(&format!("caller-{idle}")));
         callers.spawn(async move {
             let (client, mut served) = (HttpsClient::new(tls, idle), 0_usize);
             while !stop.is_cancelled() {
-                call(&client, &door).await.unwrap();
+                call(&client, &server).await.unwrap();
                 served += 1;
             }
             served
@@ -129,7 +133,7 @@ async fn no_request_fails_while_certificates_roll_over_again_and_again() {
     stop.cancel();
     let served = callers.join_all().await;
     assert!(served.iter().all(|count| *count > 0), "{served:?}");
-    assert_eq!((door.counters.expelled.get(), door.counters.handshakes_failed.get()), (0, 0));
+    assert_eq!((server.counters.expelled.get(), server.counters.handshakes_failed.get()), (0, 0));
 }
 
 #[tokio::test]
@@ -137,7 +141,7 @@ async fn a_bad_file_changes_nothing_is_logged_once_and_raises_a_metric() {
     let pki = Pki::new();
     let files = pki.server_files();
     let tls = ReloadableTls::load(files.clone(), ALPN_API).unwrap();
-    let door = open(config("bad-file", Some(tls.clone()))).await;
+    let server = open(config("bad-file", Some(tls.clone()))).await;
     let watching = watch(vec![("bad-file", tls.into())]);
     let good = std::fs::read(&files.key).unwrap();
     let failed = |value: u8| format!("consigner_tls_reload_failed{{door=\"bad-file\"}} {value}");
@@ -147,7 +151,7 @@ async fn a_bad_file_changes_nothing_is_logged_once_and_raises_a_metric() {
 
     replace(&pki.issue("other").key, &files.key);
     until("the alarm", || has_metric(&failed(1))).await;
-    assert_eq!(call(&pki.https("client"), &door).await.unwrap(), "client", "the old key is in use");
+    assert_eq!(call(&pki.https("client"), &server).await.unwrap(), "client", "the old key is in use");
     until("the line", || !logs::errors("bad-file").is_empty()).await;
     let lines = logs::errors("bad-file");
     assert_eq!(lines.len(), 1, "{lines:#?}");
@@ -174,16 +178,16 @@ async fn a_revoked_client_is_out_by_itself() {
     let crl = pki.crl("crl.pem", &List::of(&[]));
     let settings = ListenerTls { crls: vec![crl], ..pki.server_files().into() };
     let tls = ReloadableTls::load(settings, ALPN_PEER).unwrap();
-    let door = open(config("self-revoking", Some(tls.clone()))).await;
+    let server = open(config("self-revoking", Some(tls.clone()))).await;
     let _watching = watch(vec![("self-revoking", tls.into())]);
     let Identity { cert, key } = pki.issue_numbered("mallory", 7);
     let files = ClientTls { cert, key, ca: pki.ca_file.clone() };
     let tls = client_config(&files, ALPN_PEER).unwrap();
-    let channel = PeerChannel::new(door.host_port(), "localhost".to_owned(), tls).unwrap();
+    let channel = PeerChannel::new(server.host_port(), "localhost".to_owned(), tls).unwrap();
     channel.call("/", &[], Bytes::new(), LONG, 1000).await.unwrap();
     pki.crl("crl.pem", &List::of(&[7]));
-    until("the connection to be cut", || door.counters.open() == 0).await;
-    assert_eq!(door.counters.expelled.get(), 1);
+    until("the connection to be cut", || server.counters.open() == 0).await;
+    assert_eq!(server.counters.expelled.get(), 1);
     assert!(has_metric("consigner_door_expelled_total{door=\"self-revoking\"} 1"));
 }
 
@@ -245,15 +249,15 @@ fn a_renewal_that_drops_a_key_usage_is_not_taken() {
     let renew = |usages: &[_]| pki.issue_with("node", |params| params.extended_key_usages = usages.to_vec());
     let (Identity { cert, key }, ca) = (renew(&[ServerAuth, ClientAuth]), pki.ca_file.clone());
     let files = ServerTls { cert: cert.clone(), key: key.clone(), client_ca: ca.clone() };
-    let door = ReloadableTls::load(files, ALPN_PEER).unwrap();
+    let server = ReloadableTls::load(files, ALPN_PEER).unwrap();
     let outgoing = ReloadableClientTls::load(ClientTls { cert, key, ca }, ALPN_PEER).unwrap();
     renew(&[ServerAuth]);
-    door.reload().unwrap();
+    server.reload().unwrap();
     assert!(outgoing.reload().unwrap_err().to_string().contains("lacks clientAuth"));
     renew(&[ClientAuth]);
     outgoing.reload().unwrap();
-    assert!(door.reload().unwrap_err().to_string().contains("lacks serverAuth"));
-    assert!(door.certificate().may_serve, "the one before stays");
+    assert!(server.reload().unwrap_err().to_string().contains("lacks serverAuth"));
+    assert!(server.certificate().may_serve, "the one before stays");
 }
 
 #[tokio::test]

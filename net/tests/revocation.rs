@@ -23,7 +23,7 @@ use tokio::sync::Notify;
 
 const REVOKED: u64 = 4711;
 
-fn door_tls(pki: &Pki, crls: Vec<PathBuf>) -> ListenerTls {
+fn listener_tls(pki: &Pki, crls: Vec<PathBuf>) -> ListenerTls {
     ListenerTls { crls, ..pki.server_files().into() }
 }
 
@@ -31,15 +31,15 @@ fn load(tls: ListenerTls) -> Result<Arc<ReloadableTls>, TlsError> {
     ReloadableTls::load(tls, ALPN_API)
 }
 
-async fn get(client: &HttpsClient, door: &Open) -> Result<StatusCode, consigner_net::ClientError> {
-    client.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await.map(|response| response.status)
+async fn get(client: &HttpsClient, server: &Open) -> Result<StatusCode, consigner_net::ClientError> {
+    client.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await.map(|response| response.status)
 }
 
 #[tokio::test]
 async fn revoked_expired_early_and_misused_certificates_are_refused_in_the_handshake() {
     let pki = Pki::new();
     let crl = pki.crl("crl.pem", &List::of(&[REVOKED]));
-    let door = open(config("unwanted", Some(load(door_tls(&pki, vec![crl])).unwrap()))).await;
+    let server = open(config("unwanted", Some(load(listener_tls(&pki, vec![crl])).unwrap()))).await;
     let early = pki.issue_with("early", |params| params.not_before = rcgen::date_time_ymd(2400, 1, 1));
     let misused =
         pki.issue_with("misused", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
@@ -52,26 +52,26 @@ async fn revoked_expired_early_and_misused_certificates_are_refused_in_the_hands
     for only in [&TLS12, &TLS13] {
         for (identity, reason) in &unwanted {
             let before = logs::warnings("unwanted").len();
-            visit(door.addr, pki.raw_client(Some(identity), &[only])).await.expect_err(reason);
+            visit(server.addr, pki.raw_client(Some(identity), &[only])).await.expect_err(reason);
             until("a WARN line", || logs::warnings("unwanted").len() > before).await;
             let line = logs::warnings("unwanted").pop().unwrap();
             assert!(line.contains(reason), "{reason:?} is missing in {line}");
         }
         let good = pki.issue_numbered("good", REVOKED + 1);
-        visit(door.addr, pki.raw_client(Some(&good), &[only])).await.expect("not on the list");
+        visit(server.addr, pki.raw_client(Some(&good), &[only])).await.expect("not on the list");
     }
-    assert_eq!(door.counters.handshakes_failed.get(), 8);
+    assert_eq!(server.counters.handshakes_failed.get(), 8);
 }
 
 #[tokio::test]
 async fn an_optional_certificate_that_is_revoked_is_refused_and_none_is_not() {
     let pki = Pki::new();
     let crl = pki.crl("crl.pem", &List::of(&[REVOKED]));
-    let tls = load(ListenerTls { client_auth: ClientAuth::Optional, ..door_tls(&pki, vec![crl]) }).unwrap();
-    let door = open(config("optional-revoked", Some(tls))).await;
-    visit(door.addr, pki.raw_client(None, &[&TLS13])).await.expect("nobody in particular");
+    let tls = load(ListenerTls { client_auth: ClientAuth::Optional, ..listener_tls(&pki, vec![crl]) }).unwrap();
+    let server = open(config("optional-revoked", Some(tls))).await;
+    visit(server.addr, pki.raw_client(None, &[&TLS13])).await.expect("nobody in particular");
     let revoked = pki.issue_numbered("revoked", REVOKED);
-    visit(door.addr, pki.raw_client(Some(&revoked), &[&TLS13])).await.expect_err("revoked");
+    visit(server.addr, pki.raw_client(Some(&revoked), &[&TLS13])).await.expect_err("revoked");
 }
 
 #[tokio::test]
@@ -80,7 +80,7 @@ async fn lists_of_several_cas_come_in_several_files_or_in_one() {
     let both = one.dir.path().join("both.pem");
     let bundle = [&one, &two].map(|pki| std::fs::read_to_string(&pki.ca_file).unwrap()).concat();
     std::fs::write(&both, bundle).unwrap();
-    let mut tls = door_tls(&one, Vec::new());
+    let mut tls = listener_tls(&one, Vec::new());
     tls.trust = consigner_net::tls::ClientTrust::Ca(both);
     let lists = [one.crl_pem(&List::of(&[1])), two.crl_pem(&List::of(&[2]))];
     let joined = one.dir.path().join("joined.pem");
@@ -91,9 +91,9 @@ async fn lists_of_several_cas_come_in_several_files_or_in_one() {
         .chain([(two.issue_numbered("c", 1), true), (two.issue_numbered("d", 2), false)])
         .collect::<Vec<_>>();
     for crls in [vec![joined], split] {
-        let door = open(config("lists", Some(load(ListenerTls { crls, ..tls.clone() }).unwrap()))).await;
+        let server = open(config("lists", Some(load(ListenerTls { crls, ..tls.clone() }).unwrap()))).await;
         for (identity, is_good) in &identities {
-            let visited = visit(door.addr, one.raw_client(Some(identity), &[&TLS13])).await;
+            let visited = visit(server.addr, one.raw_client(Some(identity), &[&TLS13])).await;
             assert_eq!(visited.is_ok(), *is_good, "{:?}", identity.cert);
         }
     }
@@ -103,11 +103,11 @@ async fn lists_of_several_cas_come_in_several_files_or_in_one() {
 async fn an_expired_list_still_refuses_whom_it_names_or_everybody_as_chosen() {
     let pki = Pki::new();
     let crl = pki.crl("stale.pem", &List::of(&[REVOKED]).until(2021));
-    let tls = door_tls(&pki, vec![crl]);
-    let door = open(config("stale", Some(load(tls.clone()).unwrap()))).await;
+    let tls = listener_tls(&pki, vec![crl]);
+    let server = open(config("stale", Some(load(tls.clone()).unwrap()))).await;
     let (revoked, good) = (pki.issue_numbered("revoked", REVOKED), pki.issue("good"));
-    visit(door.addr, pki.raw_client(Some(&revoked), &[&TLS13])).await.expect_err("revoked");
-    visit(door.addr, pki.raw_client(Some(&good), &[&TLS13])).await.expect("tolerated");
+    visit(server.addr, pki.raw_client(Some(&revoked), &[&TLS13])).await.expect_err("revoked");
+    visit(server.addr, pki.raw_client(Some(&good), &[&TLS13])).await.expect("tolerated");
     let error = load(ListenerTls { stale_crl: StaleCrl::Refuse, ..tls }).unwrap_err();
     assert!(error.is_outside_validity() && error.to_string().contains("the revocation list of"), "{error}");
 }
@@ -133,7 +133,7 @@ fn bad_lists_are_named_with_the_reason() {
         (file("garbage.pem", garbage), "garbage.pem is not valid PEM: line 1: the section of X509 CRL is damaged"),
         (file("forged.pem", &namesake.crl_pem(&List::of(&[]))), "the signature is not that of CN=test ca"),
     ] {
-        let error = load(door_tls(&pki, vec![path])).expect_err("should be refused").to_string();
+        let error = load(listener_tls(&pki, vec![path])).expect_err("should be refused").to_string();
         assert!(error.contains(words), "{words:?} is missing in {error:?}");
     }
 }
@@ -165,32 +165,32 @@ fn https(pki: &Pki, Identity { cert, key }: Identity) -> HttpsClient {
 async fn a_reload_cuts_the_connections_of_the_revoked_and_no_others() {
     let pki = Pki::new();
     let crl = pki.crl("crl.pem", &List::of(&[]));
-    let tls = load(door_tls(&pki, vec![crl.clone()])).unwrap();
-    let (door, entered, go_on) = open_slow("cut-revoked", tls.clone()).await;
+    let tls = load(listener_tls(&pki, vec![crl.clone()])).unwrap();
+    let (server, entered, go_on) = open_slow("cut-revoked", tls.clone()).await;
     let revoked = https(&pki, pki.issue_numbered("revoked", REVOKED));
     let good = https(&pki, pki.issue_numbered("good", REVOKED + 1));
     let slow = |client: &HttpsClient| {
-        let (client, url) = (client.clone(), door.url("/slow"));
+        let (client, url) = (client.clone(), server.url("/slow"));
         tokio::spawn(async move { client.request(Method::GET, &url, &[], Bytes::new(), LONG).await })
     };
-    get(&revoked, &door).await.unwrap();
+    get(&revoked, &server).await.unwrap();
     let of_revoked = slow(&revoked);
     entered.notified().await;
     let of_good = slow(&good);
     entered.notified().await;
 
     tls.reload().unwrap();
-    assert_eq!(door.counters.expelled.get(), 0, "nobody is revoked yet");
+    assert_eq!(server.counters.expelled.get(), 0, "nobody is revoked yet");
     pki.crl("crl.pem", &List::of(&[REVOKED]));
     tls.reload().unwrap();
     of_revoked.await.unwrap().expect_err("cut in the middle of its request");
-    assert_eq!(door.counters.expelled.get(), 1);
-    get(&revoked, &door).await.expect_err("cannot come back");
+    assert_eq!(server.counters.expelled.get(), 1);
+    get(&revoked, &server).await.expect_err("cannot come back");
     go_on.notify_waiters();
     assert_eq!(of_good.await.unwrap().unwrap().status, StatusCode::OK, "others notice nothing");
-    let accepted = door.counters.accepted.get();
-    get(&good, &door).await.unwrap();
-    assert_eq!(door.counters.accepted.get(), accepted, "on the same connection");
+    let accepted = server.counters.accepted.get();
+    get(&good, &server).await.unwrap();
+    assert_eq!(server.counters.accepted.get(), accepted, "on the same connection");
     let line = &logs::warnings("cut-revoked")[0];
     assert!(line.contains("connection cut") && line.contains("Revoked") && line.contains("revoked sha256:"), "{line}");
 }
@@ -198,14 +198,14 @@ async fn a_reload_cuts_the_connections_of_the_revoked_and_no_others() {
 #[tokio::test]
 async fn a_reload_cuts_the_connections_of_a_ca_that_left_also_over_http2() {
     let (old, new) = (Pki::named("old"), Pki::named("new"));
-    let tls = load(door_tls(&old, Vec::new())).unwrap();
-    let door = open(config("ca-left", Some(tls.clone()))).await;
-    let channel = old.channel("node2", &door.host_port());
+    let tls = load(listener_tls(&old, Vec::new())).unwrap();
+    let server = open(config("ca-left", Some(tls.clone()))).await;
+    let channel = old.channel("node2", &server.host_port());
     channel.call("/", &[], Bytes::new(), LONG, 1000).await.unwrap();
     std::fs::copy(&new.ca_file, &old.ca_file).unwrap();
     tls.reload().unwrap();
-    until("the connection to be cut", || door.counters.open() == 0).await;
-    assert_eq!(door.counters.expelled.get(), 1);
+    until("the connection to be cut", || server.counters.open() == 0).await;
+    assert_eq!(server.counters.expelled.get(), 1);
     channel.call("/", &[], Bytes::new(), LONG, 1000).await.expect_err("the old CA is out");
 }
 
@@ -218,12 +218,12 @@ fn outgoing(pki: &Pki, crls: Vec<PathBuf>) -> Arc<ReloadableClientTls> {
 #[tokio::test]
 async fn a_revoked_server_is_refused_by_those_who_connect_to_it() {
     let pki = Pki::new();
-    let door = open(config("revoked-server", pki.server())).await;
+    let server = open(config("revoked-server", pki.server())).await;
     let outgoing = outgoing(&pki, vec![pki.crl("crl.pem", &List::of(&[]))]);
-    get(&HttpsClient::new(outgoing.config(), 1), &door).await.unwrap();
+    get(&HttpsClient::new(outgoing.config(), 1), &server).await.unwrap();
     pki.crl("crl.pem", &List::of(&[support::pki::SERVER_SERIAL]));
     outgoing.reload().unwrap();
-    let error = get(&HttpsClient::new(outgoing.config(), 1), &door).await.expect_err("revoked");
+    let error = get(&HttpsClient::new(outgoing.config(), 1), &server).await.expect_err("revoked");
     assert!(consigner_base::error::one_line(&error).contains("Revoked"), "{error:?}");
 }
 
@@ -242,12 +242,12 @@ async fn unfit_server_certificates_are_refused_by_those_who_connect() {
         (with("brief", &|params| params.not_after = in_a_moment.into()), "expired"),
     ] {
         let files = consigner_net::ServerTls { cert: identity.cert, key: identity.key, client_ca: pki.ca_file.clone() };
-        let door = open(config("unfit-server", Some(load(files.into()).unwrap()))).await;
+        let server = open(config("unfit-server", Some(load(files.into()).unwrap()))).await;
         until("its end, if it has one", || reason != "expired" || std::time::SystemTime::now() > in_a_moment).await;
         // A second is not over before its end.
         let end = std::time::Instant::now() + support::PATIENCE;
         let error = loop {
-            let channel = PeerChannel::new(door.host_port(), "localhost".to_owned(), outgoing.config()).unwrap();
+            let channel = PeerChannel::new(server.host_port(), "localhost".to_owned(), outgoing.config()).unwrap();
             match channel.call("/", &[], Bytes::new(), LONG, 1000).await {
                 Err(error) => break error,
                 Ok(_) => assert!(reason == "expired" && std::time::Instant::now() < end, "{reason}"),
@@ -265,7 +265,8 @@ async fn open_connections_to_a_server_that_is_revoked_are_cut_and_others_are_not
     let files = consigner_net::ServerTls { cert: good_files.cert, key: good_files.key, client_ca: pki.ca_file.clone() };
     let good = open(config("never-revoked", Some(load(files.into()).unwrap()))).await;
     let outgoing = outgoing(&pki, vec![pki.crl("crl.pem", &List::of(&[]))]);
-    let channel = |door: &Open| PeerChannel::new(door.host_port(), "localhost".to_owned(), outgoing.config()).unwrap();
+    let channel =
+        |server: &Open| PeerChannel::new(server.host_port(), "localhost".to_owned(), outgoing.config()).unwrap();
     let (to_bad, to_good, client) = (channel(&bad), channel(&good), HttpsClient::new(outgoing.config(), 1));
     let call = async |channel: &PeerChannel| channel.call("/", &[], Bytes::new(), LONG, 1000).await;
     call(&to_bad).await.unwrap();

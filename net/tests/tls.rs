@@ -19,17 +19,17 @@ use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsAcceptor;
 
-async fn get(client: &HttpsClient, door: &Open) -> Result<consigner_net::Response, ClientError> {
-    client.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await
+async fn get(client: &HttpsClient, server: &Open) -> Result<consigner_net::Response, ClientError> {
+    client.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await
 }
 
 #[tokio::test]
 async fn tls_1_2_and_1_3_clients_get_in_and_are_named() {
     let pki = Pki::new();
-    let door = open(config("versions", pki.server())).await;
+    let server = open(config("versions", pki.server())).await;
     let alice = pki.issue("alice");
     for (only, expected) in [(&TLS12, ProtocolVersion::TLSv1_2), (&TLS13, ProtocolVersion::TLSv1_3)] {
-        let (answer, version, _) = visit(door.addr, pki.raw_client(Some(&alice), &[only])).await.unwrap();
+        let (answer, version, _) = visit(server.addr, pki.raw_client(Some(&alice), &[only])).await.unwrap();
         assert_eq!(version, Some(expected));
         assert!(answer.starts_with("HTTP/1.1 200 OK\r\n"), "{answer}");
         assert!(answer.contains("peer: alice\r\n"), "{answer}");
@@ -41,12 +41,12 @@ async fn tls_1_2_and_1_3_clients_get_in_and_are_named() {
 #[tokio::test]
 async fn a_session_is_never_resumed() {
     let pki = Pki::new();
-    let door = open(config("resumption", pki.server())).await;
+    let server = open(config("resumption", pki.server())).await;
     let alice = pki.issue("alice");
     for only in [&TLS12, &TLS13] {
         let with_session_cache = pki.raw_client(Some(&alice), &[only]);
         for visits in 0..3 {
-            let (_, _, kind) = visit(door.addr, with_session_cache.clone()).await.unwrap();
+            let (_, _, kind) = visit(server.addr, with_session_cache.clone()).await.unwrap();
             assert_eq!(kind, Some(HandshakeKind::Full), "{only:?}, visit {visits}");
         }
         let resumed = visit_a_server_that_resumes(&pki, with_session_cache).await;
@@ -77,13 +77,13 @@ async fn visit_a_server_that_resumes(pki: &Pki, client: Arc<ClientConfig>) -> Op
 }
 
 /// Expects that a caller is refused with exactly one WARN line, and that the line says why.
-async fn refused(door: &Open, honest: &HttpsClient, client: Arc<ClientConfig>, words: &[&str]) {
-    let before = logs::warnings(&door.name).len();
-    visit(door.addr, client).await.expect_err("should be refused");
-    until("a WARN line", || logs::warnings(&door.name).len() > before).await;
+async fn refused(server: &Open, honest: &HttpsClient, client: Arc<ClientConfig>, words: &[&str]) {
+    let before = logs::warnings(&server.name).len();
+    visit(server.addr, client).await.expect_err("should be refused");
+    until("a WARN line", || logs::warnings(&server.name).len() > before).await;
     // Whatever else the refusal would have written has been written once a later caller was served.
-    get(honest, door).await.unwrap();
-    let lines = logs::warnings(&door.name).split_off(before);
+    get(honest, server).await.unwrap();
+    let lines = logs::warnings(&server.name).split_off(before);
     assert_eq!(lines.len(), 1, "exactly one line: {lines:#?}");
     for word in words.iter().chain(&["peer=127.0.0.1:"]) {
         assert!(lines[0].contains(word), "{word:?} is missing in {}", lines[0]);
@@ -93,35 +93,35 @@ async fn refused(door: &Open, honest: &HttpsClient, client: Arc<ClientConfig>, w
 #[tokio::test]
 async fn a_refused_caller_is_logged_once_with_the_reason() {
     let (pki, foreign, namesake) = (Pki::new(), Pki::named("foreign ca"), Pki::new());
-    let door = open(config("refusals", pki.server())).await;
+    let server = open(config("refusals", pki.server())).await;
     let honest = pki.https("honest");
     let mallory = foreign.issue("mallory");
     let eve = namesake.issue("eve");
     let expired = pki.expired("late");
     for only in [&TLS12, &TLS13] {
-        refused(&door, &honest, pki.raw_client(None, &[only]), &["no client certificate", "certificate=\"none\""])
+        refused(&server, &honest, pki.raw_client(None, &[only]), &["no client certificate", "certificate=\"none\""])
             .await;
         let words = ["CN=mallory", "sha256:", "UnknownIssuer"];
-        refused(&door, &honest, pki.raw_client(Some(&mallory), &[only]), &words).await;
+        refused(&server, &honest, pki.raw_client(Some(&mallory), &[only]), &words).await;
         let words = ["CN=eve", "sha256:", "BadSignature"];
-        refused(&door, &honest, pki.raw_client(Some(&eve), &[only]), &words).await;
+        refused(&server, &honest, pki.raw_client(Some(&eve), &[only]), &words).await;
         let words = ["CN=late", "sha256:", "expired"];
-        refused(&door, &honest, pki.raw_client(Some(&expired), &[only]), &words).await;
+        refused(&server, &honest, pki.raw_client(Some(&expired), &[only]), &words).await;
     }
-    assert_eq!(door.counters.handshakes_failed.get(), 8);
+    assert_eq!(server.counters.handshakes_failed.get(), 8);
 }
 
 #[tokio::test]
 async fn plain_http_to_a_tls_port_is_refused_and_logged_once() {
     let pki = Pki::new();
-    let door = open(config("plaintext", pki.server())).await;
-    let mut stream = TcpStream::connect(door.addr).await.unwrap();
+    let server = open(config("plaintext", pki.server())).await;
+    let mut stream = TcpStream::connect(server.addr).await.unwrap();
     stream.write_all(b"GET /upcheck HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
     let mut answer = Vec::new();
     stream.read_to_end(&mut answer).await.unwrap();
     assert!(!answer.starts_with(b"HTTP"), "no HTTP answer on a TLS port");
     until("a WARN line", || !logs::warnings("plaintext").is_empty()).await;
-    get(&pki.https("honest"), &door).await.unwrap();
+    get(&pki.https("honest"), &server).await.unwrap();
     let lines = logs::warnings("plaintext");
     assert_eq!(lines.len(), 1, "{lines:#?}");
     assert!(lines[0].contains("plain HTTP on a TLS port?"), "{}", lines[0]);
@@ -130,11 +130,11 @@ async fn plain_http_to_a_tls_port_is_refused_and_logged_once() {
 #[tokio::test]
 async fn a_tcp_health_check_is_no_refusal() {
     let pki = Pki::new();
-    let door = open(config("probe", pki.server())).await;
-    drop(TcpStream::connect(door.addr).await.unwrap());
-    get(&pki.https("honest"), &door).await.unwrap();
-    until("the probe to end", || door.counters.open() == 1).await;
-    assert_eq!((logs::warnings("probe").len(), door.counters.handshakes_failed.get()), (0, 0));
+    let server = open(config("probe", pki.server())).await;
+    drop(TcpStream::connect(server.addr).await.unwrap());
+    get(&pki.https("honest"), &server).await.unwrap();
+    until("the probe to end", || server.counters.open() == 1).await;
+    assert_eq!((logs::warnings("probe").len(), server.counters.handshakes_failed.get()), (0, 0));
 }
 
 #[tokio::test]
@@ -142,31 +142,31 @@ async fn a_reload_counts_for_the_next_connection_and_a_bad_file_changes_nothing(
     let (old, new) = (Pki::new(), Pki::new());
     let files = old.server_files();
     let tls = ReloadableTls::load(files.clone(), ALPN_API).unwrap();
-    let door = open(config("reload", Some(tls.clone()))).await;
-    get(&old.https("before"), &door).await.unwrap();
+    let server = open(config("reload", Some(tls.clone()))).await;
+    get(&old.https("before"), &server).await.unwrap();
 
     std::fs::write(&files.key, "nonsense").unwrap();
     assert!(matches!(tls.reload(), Err(TlsError::Pem(PemError::Missing { what: "private key", .. }))));
-    get(&old.https("still"), &door).await.unwrap();
+    get(&old.https("still"), &server).await.unwrap();
 
     let ServerTls { cert, key, client_ca } = new.server_files();
     for (from, to) in [(cert, files.cert), (key, files.key), (client_ca, files.client_ca)] {
         std::fs::copy(from, to).unwrap();
     }
     tls.reload().unwrap();
-    get(&new.https("after"), &door).await.unwrap();
-    get(&old_trust(&old, &new), &door).await.expect_err("the old CA is out");
+    get(&new.https("after"), &server).await.unwrap();
+    get(&old_trust(&old, &new), &server).await.expect_err("the old CA is out");
 }
 
 #[tokio::test]
 async fn a_refused_client_learns_why_whatever_it_was_sending() {
     let (pki, foreign) = (Pki::new(), Pki::named("foreign ca"));
-    let door = open(config("why", pki.server())).await;
+    let server = open(config("why", pki.server())).await;
     let stranger = old_trust(&foreign, &pki);
     for _ in 0..20 {
         // Sent behind a TLS 1.3 handshake that the client believes to be over: never read by the listener as a request.
         let body = Bytes::from(vec![0; 8 << 10]);
-        let error = stranger.request(Method::POST, &door.url("/"), &[], body, LONG).await.expect_err("a stranger");
+        let error = stranger.request(Method::POST, &server.url("/"), &[], body, LONG).await.expect_err("a stranger");
         assert!(matches!(error, ClientError::Tls { .. }), "{error:?}");
     }
 }
@@ -249,19 +249,19 @@ async fn where_a_certificate_is_optional_none_is_anonymous_and_a_wrong_one_is_re
         ALPN_API,
     )
     .unwrap();
-    let door = open(config("optional", Some(tls.clone()))).await;
+    let server = open(config("optional", Some(tls.clone()))).await;
     for reloaded in [false, true] {
         if reloaded {
             tls.reload().unwrap();
         }
         for only in [&TLS12, &TLS13] {
             for (identity, name) in [(None, "anonymous"), (Some(pki.issue("alice")), "alice")] {
-                let (answer, ..) = visit(door.addr, pki.raw_client(identity.as_ref(), &[only])).await.unwrap();
+                let (answer, ..) = visit(server.addr, pki.raw_client(identity.as_ref(), &[only])).await.unwrap();
                 assert!(answer.contains(&format!("peer: {name}\r\n")), "{answer}");
             }
             let mallory = foreign.issue("mallory");
-            visit(door.addr, pki.raw_client(Some(&mallory), &[only])).await.expect_err("a foreign certificate");
+            visit(server.addr, pki.raw_client(Some(&mallory), &[only])).await.expect_err("a foreign certificate");
         }
     }
-    until("four refusals", || door.counters.handshakes_failed.get() == 4).await;
+    until("four refusals", || server.counters.handshakes_failed.get() == 4).await;
 }

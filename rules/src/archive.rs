@@ -41,8 +41,8 @@ pub fn archive_rows(index: u64, proposed_at_ms: u64, changes: Vec<Change>) -> im
 impl ArchiveCursor {
     /// The cursor of an empty archive.
     #[must_use]
-    pub fn begin(lineage: &ClusterId) -> Self {
-        Self { index: 0, rows: 0, chain: Root(Sha256::digest([BEGIN, lineage.as_bytes()].concat()).into()) }
+    pub fn begin(cluster_id: &ClusterId) -> Self {
+        Self { index: 0, rows: 0, chain: Root(Sha256::digest([BEGIN, cluster_id.as_bytes()].concat()).into()) }
     }
 
     /// Advances over one row. Rows must come in order of log index, then ordinal.

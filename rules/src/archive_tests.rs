@@ -6,14 +6,14 @@ use super::*;
 use crate::primitives::PublicKey;
 use proptest::prelude::*;
 
-const LINEAGE: ClusterId = ClusterId([7; 16]);
+const CLUSTER_ID: ClusterId = ClusterId([7; 16]);
 
 fn row(index: u64, ordinal: u32, proposed_at_ms: u64, version: u64) -> ArchiveRow {
     ArchiveRow { index, ordinal, proposed_at_ms, change: Change::PolicyRenewed(version) }
 }
 
 fn mark_of(rows: &[ArchiveRow]) -> ArchiveCursor {
-    let mut mark = ArchiveCursor::begin(&LINEAGE);
+    let mut mark = ArchiveCursor::begin(&CLUSTER_ID);
     rows.iter().for_each(|row| mark.add(row));
     mark
 }
@@ -21,7 +21,7 @@ fn mark_of(rows: &[ArchiveRow]) -> ArchiveCursor {
 /// The values were computed by another program (Python's hashlib), from the description in the module alone.
 #[test]
 fn the_chain_is_pinned() {
-    let mut mark = ArchiveCursor::begin(&LINEAGE);
+    let mut mark = ArchiveCursor::begin(&CLUSTER_ID);
     assert_eq!(hex::encode(mark.chain.0), CHAIN_AT_BEGIN);
     mark.add(&row(3, 1, 300, 7));
     assert_eq!((mark.index, mark.rows, hex::encode(mark.chain.0)), (3, 1, CHAIN_AFTER_ROW.to_owned()));
@@ -49,8 +49,8 @@ fn the_mark_never_falls() {
 }
 
 #[test]
-fn another_lineage_has_another_chain() {
-    assert_ne!(ArchiveCursor::begin(&LINEAGE), ArchiveCursor::begin(&ClusterId([8; 16])));
+fn another_cluster_has_another_chain() {
+    assert_ne!(ArchiveCursor::begin(&CLUSTER_ID), ArchiveCursor::begin(&ClusterId([8; 16])));
 }
 
 #[test]

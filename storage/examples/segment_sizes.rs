@@ -42,8 +42,8 @@ fn main() {
     let home = tempfile::tempdir().expect("a directory");
     let (store, _) = StateStore::open(&home.path().join("state")).expect("the store opens");
     store.outbox_begins(0).expect("the store is written");
-    let (store, lineage) = (Arc::new(store), ClusterId([1; 16]));
-    let outbox = Outbox::open(store.clone(), &home.path().join("archive"), lineage).expect("the outbox opens");
+    let (store, cluster_id) = (Arc::new(store), ClusterId([1; 16]));
+    let outbox = Outbox::open(store.clone(), &home.path().join("archive"), cluster_id).expect("the outbox opens");
     let mut index = 0;
     for epoch in 0..epochs {
         for keys in keys.chunks(usize::try_from(PER_ENTRY).expect("a small number")) {
@@ -58,7 +58,7 @@ fn main() {
     while outbox.spill(SpillLimits { rows: 0, bytes: 0 }, index).expect("spilled") > 0 {}
     let spilling = started.elapsed().as_secs_f64();
     let started = Instant::now();
-    let report = verify_segments(&home.path().join("archive"), &lineage, &mut |_, _| {}).expect("verified");
+    let report = verify_segments(&home.path().join("archive"), &cluster_id, &mut |_, _| {}).expect("verified");
     println!(
         "{validators} validators, {epochs} epochs: {:.0} bytes per attestation in the store, {:.0} in segments ({:.2}); \
          spilled {:.0}, verified {:.0} per second; complete: {}",

@@ -24,7 +24,7 @@ const POLL: Duration = Duration::from_millis(100);
 
 /// A node's report to its peers about its sealers and keys.
 #[must_use]
-pub fn describe_custody(key_loader: &KeyLoader) -> Description {
+pub fn describe_keys(key_loader: &KeyLoader) -> Description {
     let status = key_loader.status();
     let in_use = key_loader.sealers().in_use();
     let sealer = |(kind, error): (&String, &Option<String>)| {
@@ -108,7 +108,7 @@ async fn survey(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
         let described = |(id, status): (u64, Result<NodeStatus, String>)| {
             let is_behind = settled.as_ref().is_some_and(|settled| !settled.contains(&id));
             let described = match status {
-                _ if id == cluster.node_id() => Ok(describe_custody(key_loader)),
+                _ if id == cluster.node_id() => Ok(describe_keys(key_loader)),
                 Ok(status) if is_behind && status.description.sealing.is_none() => Err("it is behind".to_owned()),
                 other => other.map(|status| status.description),
             };

@@ -265,7 +265,7 @@ impl Site {
                 Box::pin(async move { key_loader.settled().await })
             }),
             on_policy: Arc::new(|_| {}),
-            describe: Arc::new(move || consigner_api::describe_custody(&described)),
+            describe: Arc::new(move || consigner_api::describe_keys(&described)),
             join_token: Arc::new(|| None),
             rules_max: consigner_rules::RULES_VERSION,
             accept_digest: None,

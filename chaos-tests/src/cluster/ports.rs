@@ -47,7 +47,7 @@ pub fn free_base_for(nodes: u16) -> Option<u16> {
     let begin = Rng::new(u64::from(std::process::id())).below(u64::from(BASES));
     let begin = u16::try_from(begin).unwrap_or_default();
     let are_free = |base: &u16| {
-        (0..nodes).all(|node| (0..PORTS_OF_A_NODE).all(|door| can_bind(base + node * PORTS_PER_NODE + door)))
+        (0..nodes).all(|node| (0..PORTS_OF_A_NODE).all(|port| can_bind(base + node * PORTS_PER_NODE + port)))
     };
     (0..BASES).map(|step| FIRST + (begin + step) % BASES * STEP).find(are_free)
 }

@@ -146,7 +146,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_seat_says_who_it_is_and_how_it_joins() {
+    fn a_node_config_says_who_it_is_and_how_it_joins() {
         let node_config = NodeConfig::new(4, 20_030, "00")
             .with_validators(2)
             .joining_by(Path::new("/t/join"))

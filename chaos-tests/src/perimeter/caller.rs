@@ -65,13 +65,13 @@ impl Caller {
     }
 
     /// Makes a call on a new connection.
-    pub async fn call(&self, door: SocketAddr, call: &Call) -> CallOutcome {
-        self.sent("https", door, call).await
+    pub async fn call(&self, listener: SocketAddr, call: &Call) -> CallOutcome {
+        self.sent("https", listener, call).await
     }
 
     /// Calls a plain HTTP listener.
-    pub async fn call_plainly(&self, door: SocketAddr, call: &Call) -> CallOutcome {
-        self.sent("http", door, call).await
+    pub async fn call_plainly(&self, listener: SocketAddr, call: &Call) -> CallOutcome {
+        self.sent("http", listener, call).await
     }
 
     /// A client that keeps connections.
@@ -80,18 +80,18 @@ impl Caller {
         HttpsClient::new(self.tls.clone(), connections)
     }
 
-    async fn sent(&self, scheme: &str, door: SocketAddr, call: &Call) -> CallOutcome {
-        let relay = match call.route(door) {
+    async fn sent(&self, scheme: &str, listener: SocketAddr, call: &Call) -> CallOutcome {
+        let relay = match call.route(listener) {
             None => None,
             Some(route) => match Relay::start(route).await {
                 Ok(relay) => Some(relay),
                 Err(error) => return CallOutcome::Nothing(error.to_string()),
             },
         };
-        let address = relay.as_ref().map_or(door, Relay::address);
+        let address = relay.as_ref().map_or(listener, Relay::address);
         let url = format!("{scheme}://{address}{}", call.path);
         let client = self.keeping(0);
-        let headers = call.headers(door);
+        let headers = call.headers(listener);
         let response = client.request(call.method.clone(), &url, &headers, call.body.clone(), CALL_DEADLINE).await;
         match response {
             Ok(response) => CallOutcome::Answer { status: response.status.as_u16(), body: response.body },
@@ -131,8 +131,8 @@ impl Call {
     }
 
     /// Calls with curl, which unlike our own client can present no certificate, or one outside its validity period.
-    pub async fn by_curl(&self, curl: &Tool, door: SocketAddr, ca: &Path, own: Option<&ClientTls>) -> CallOutcome {
-        let url = format!("https://{door}{}", self.path);
+    pub async fn by_curl(&self, curl: &Tool, listener: SocketAddr, ca: &Path, own: Option<&ClientTls>) -> CallOutcome {
+        let url = format!("https://{listener}{}", self.path);
         let ca = ca.to_string_lossy();
         let own = own.map(|files| [files.cert.to_string_lossy(), files.key.to_string_lossy()]);
         let mut arguments = vec!["-sS", "--max-time", "60", "-w", "\n%{http_code}", "--cacert", &ca];
@@ -164,9 +164,9 @@ impl Call {
         is_elsewhere.then_some(Route { to, from, on_behalf_of: self.on_behalf_of })
     }
 
-    fn headers(&self, door: SocketAddr) -> Vec<(HeaderName, HeaderValue)> {
+    fn headers(&self, listener: SocketAddr) -> Vec<(HeaderName, HeaderValue)> {
         let json = HeaderValue::from_static("application/json");
-        let host = self.host.clone().unwrap_or_else(|| door.to_string());
+        let host = self.host.clone().unwrap_or_else(|| listener.to_string());
         let mut headers = vec![(ACCEPT, json.clone()), (CONTENT_TYPE, json)];
         // An invalid header value is not sent; the test's table then fails on the answer.
         headers.extend(HeaderValue::try_from(host).ok().map(|host| (HOST, host)));

@@ -207,7 +207,7 @@ impl Client {
     }
 
     async fn once(&self, message: &Arc<Message>) -> Result<(), AttemptError> {
-        let Some(node) = self.targets.at(self.number) else { return Err(AttemptError::Passing("no door".to_owned())) };
+        let Some(node) = self.targets.at(self.number) else { return Err(AttemptError::Passing("no node".to_owned())) };
         let recorder = self.recorder.clone();
         let message = message.clone();
         let asked = async move { recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await };

@@ -251,9 +251,9 @@ mod tests {
         assert_eq!(challenge.len(), 3 * 2 * 3, "validators, kinds, nodes");
         for shot in challenge {
             let one = shot.message;
-            let same_seat =
+            let same_duty =
                 |other: &&Shot| other.message.validator == one.validator && other.message.content == one.content;
-            assert!(asked.iter().any(|other| same_seat(&other)));
+            assert!(asked.iter().any(|other| same_duty(&other)));
             assert!(
                 asked.iter().all(|other| other.message.root != one.root || other.message.validator != one.validator)
             );

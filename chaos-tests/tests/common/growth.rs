@@ -50,7 +50,7 @@ async fn newcomer(harness: &mut Harness, members: &[u64], id: u64) -> NodeConfig
     harness.start_at(&node_config);
     let url = node_config.api_url();
     let recorder = harness.recorder.clone();
-    until("the newcomer's door", async || recorder.look(&url, "/upcheck").await.is_ok()).await;
+    until("the newcomer's listener", async || recorder.look(&url, "/upcheck").await.is_ok()).await;
     node_config
 }
 

@@ -62,10 +62,10 @@ pub struct Harness {
 
 impl Harness {
     /// Prepares a fleet of the given size, starts `members` and forms a cluster of them.
-    pub async fn found(seats: u16, members: &[u64], overlay: &str) -> Self {
+    pub async fn found(machines: u16, members: &[u64], overlay: &str) -> Self {
         let binary = binary::up_to_date().await.unwrap();
         let turn = Turn::wait().await.unwrap();
-        let fleet = Fleet::new(&binary, seats).unwrap();
+        let fleet = Fleet::new(&binary, machines).unwrap();
         let recorder = Arc::new(fleet.recorder(Arc::new(History::new(Clock::start()))).unwrap());
         let (chain, targets) = (Chain::mainnet().unwrap(), Targets::to(members));
         let watch = Watch::start(recorder.clone());

@@ -29,15 +29,15 @@ pub fn everybody(names: &[&str]) -> String {
 /// Applies a document through an admin listener, and returns the response.
 ///
 /// Retries while no leader confirms; applying the same document twice is one change.
-pub async fn apply(world: &World, door: SocketAddr, policy: &str) -> Value {
+pub async fn apply(world: &World, listener: SocketAddr, policy: &str) -> Value {
     let call = Call::post(APPLY, json!({"policy": policy, "dry_run": false}).to_string());
     let begun = Instant::now();
     loop {
-        let came = world.admin().call(door, &call).await;
+        let came = world.admin().call(listener, &call).await;
         match came.status() {
             Some(200) => return serde_json::from_str(&came.text()).unwrap(),
             Some(503) if begun.elapsed() < DEADLINE => tokio::time::sleep(POLL).await,
-            _ => panic!("apply through {door}: {came}\n{policy}"),
+            _ => panic!("apply through {listener}: {came}\n{policy}"),
         }
     }
 }

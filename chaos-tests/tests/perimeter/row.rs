@@ -77,7 +77,7 @@ pub struct Row {
     /// The name in failure messages.
     pub name: &'static str,
     /// The listener.
-    pub door: Listener,
+    pub listener: Listener,
     /// The name of the certificate; empty for none.
     pub who: &'static str,
     /// The `Authorization` header.
@@ -97,9 +97,9 @@ pub struct Row {
 }
 
 /// A row with default values.
-pub const fn row(name: &'static str, door: Listener, who: &'static str, ask: Ask) -> Row {
+pub const fn row(name: &'static str, listener: Listener, who: &'static str, ask: Ask) -> Row {
     let (shows, host, from, on_behalf_of) = (Shows::Nothing, None, None, None);
-    Row { name, door, who, shows, host, from, on_behalf_of, ask, status: (200, 200), line: (None, None) }
+    Row { name, listener, who, shows, host, from, on_behalf_of, ask, status: (200, 200), line: (None, None) }
 }
 
 /// The last octet chooses the address.

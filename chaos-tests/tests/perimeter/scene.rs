@@ -126,8 +126,8 @@ impl Scene {
     }
 
     /// The address of a listener.
-    pub fn door(&self, node: u64, door: Listener) -> SocketAddr {
-        match door {
+    pub fn address(&self, node: u64, listener: Listener) -> SocketAddr {
+        match listener {
             Listener::Api => self.world.api(node),
             Listener::KeyManager => self.listener(node, KEYMANAGER_OFFSET),
             Listener::Admin => self.listener(node, ADMIN_OFFSET),
@@ -139,7 +139,7 @@ impl Scene {
     /// Applies the policy of the table through a node.
     pub async fn apply(&self, node: u64) {
         let keys: Vec<_> = (0..VALIDATORS).map(key).collect();
-        apply(&self.world, self.door(node, Listener::Admin), &policy(&keys, &self.pinned)).await;
+        apply(&self.world, self.address(node, Listener::Admin), &policy(&keys, &self.pinned)).await;
     }
 
     /// Makes the tokens of the table, one of which is revoked.
@@ -156,7 +156,7 @@ impl Scene {
     }
 
     async fn operate(&self, node: u64, path: &str, body: String) -> Value {
-        let came = self.world.admin().call(self.door(node, Listener::Admin), &Call::post(path, body)).await;
+        let came = self.world.admin().call(self.address(node, Listener::Admin), &Call::post(path, body)).await;
         assert_eq!(came.status(), Some(200), "{path}: {came}");
         serde_json::from_str(&came.text()).unwrap()
     }
@@ -195,17 +195,17 @@ impl Scene {
 
     /// `None`: it cannot be asked on this machine.
     async fn asked(&self, node: u64, row: &Row) -> Option<CallOutcome> {
-        let (door, call) = (self.door(node, row.door), self.call(row));
-        if row.door == Listener::Metrics {
-            return Some(self.callers["dev-client"].call_plainly(door, &call).await);
+        let (address, call) = (self.address(node, row.listener), self.call(row));
+        if row.listener == Listener::Metrics {
+            return Some(self.callers["dev-client"].call_plainly(address, &call).await);
         }
         if let Some(caller) = self.callers.get(row.who) {
-            return Some(caller.call(door, &call).await);
+            return Some(caller.call(address, &call).await);
         }
         let ca = self.world.cluster.dir().join("certs/ca.pem");
         let own = self.untimely.get(row.who).map(|identity| &identity.files);
         assert!(own.is_some() || row.who.is_empty(), "nobody is {}", row.who);
-        Some(call.by_curl(self.curl.as_ref()?, door, &ca, own).await)
+        Some(call.by_curl(self.curl.as_ref()?, address, &ca, own).await)
     }
 
     fn call(&self, row: &Row) -> Call {

@@ -248,5 +248,5 @@ pub const TOKENS: &[Row] = &[
         .line_after("admin_access", "refused", "visitor"),
     row("an access token for others", Admin, "visitor", STATUS).shows(Shows::Text("jwt-audience")).brings(401, 401),
     row("a forged access token", Admin, "visitor", STATUS).shows(Shows::Text("jwt-forged")).brings(401, 401),
-    row("an access token at the token door", Token, "nobody", Vote(0)).shows(Shows::Text("jwt")).brings(401, 401),
+    row("an access token at the token listener", Token, "nobody", Vote(0)).shows(Shows::Text("jwt")).brings(401, 401),
 ];

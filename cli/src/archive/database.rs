@@ -13,7 +13,7 @@ const PAGE_ROWS: usize = 5_000;
 pub(super) struct Database {
     pub(super) archive: Archive,
     /// The clusters to read, oldest first; never empty.
-    pub(super) lineages: Vec<ArchivedCluster>,
+    pub(super) clusters: Vec<ArchivedCluster>,
 }
 
 impl Database {
@@ -21,10 +21,10 @@ impl Database {
     pub(super) async fn open(options: &ArchiveDb, only: Option<ClusterId>) -> Result<Self> {
         let mut archive = options.connect().await?;
         archive.check_schema().await?;
-        let mut lineages = archive.clusters().await?;
-        lineages.retain(|cluster| only.is_none_or(|only| cluster.cluster_id == only));
+        let mut clusters = archive.clusters().await?;
+        clusters.retain(|cluster| only.is_none_or(|only| cluster.cluster_id == only));
         match only {
-            _ if !lineages.is_empty() => Ok(Self { archive, lineages }),
+            _ if !clusters.is_empty() => Ok(Self { archive, clusters }),
             Some(cluster) => bail!("the archive holds nothing of cluster {cluster}"),
             None => bail!("the archive is empty: no cluster has written to it"),
         }

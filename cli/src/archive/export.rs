@@ -187,13 +187,13 @@ async fn export_database(
     only: Selection,
 ) -> Result<Export> {
     use super::database::{Database, read_rows};
-    let Database { mut archive, lineages } = Database::open(config, args.source.lineage).await?;
-    let mut export = Export::new(args, lineages.first().context(NO_ROOT)?.genesis_validators_root, only)?;
+    let Database { mut archive, clusters } = Database::open(config, args.source.lineage).await?;
+    let mut export = Export::new(args, clusters.first().context(NO_ROOT)?.genesis_validators_root, only)?;
     let mut origins = super::origin::Origins::default();
-    for lineage in &lineages {
-        let cluster = &lineage.cluster_id;
+    for archived in &clusters {
+        let cluster = &archived.cluster_id;
         let mut last_ms = None;
-        let gaps = read_rows(&mut archive, lineage, |row| {
+        let gaps = read_rows(&mut archive, archived, |row| {
             last_ms = Some(row.proposed_at_ms);
             origins.add(&row.change);
             export.change(&row.change)
@@ -213,7 +213,7 @@ async fn export_database(
         }));
     }
     export.floors()?;
-    let whose = lineages.first().filter(|_| args.source.lineage.is_some());
+    let whose = clusters.first().filter(|_| args.source.lineage.is_some());
     for history in archive.maxima(whose).await? {
         export.cover(&history)?;
     }

@@ -76,7 +76,7 @@ impl ReadSummary {
     }
 
     fn read_segments(&mut self, archive: &LocalArchive, take: Visitor<'_>) -> Result<()> {
-        let mut reader = SegmentReader::open(&archive.dir, &archive.lineage)?;
+        let mut reader = SegmentReader::open(&archive.dir, &archive.cluster_id)?;
         let holes = reader.holes();
         let mut progress = Progress::new("read", "entries", reader.entries());
         for (done, row) in (1..).zip(&mut reader) {
@@ -183,7 +183,7 @@ mod tests {
         let segments = LocalArchive {
             data_dir: Some(data_dir.clone()),
             dir: data_dir.join("archive"),
-            lineage: ClusterId([1; 16]),
+            cluster_id: ClusterId([1; 16]),
             genesis: None,
             network: None,
         };

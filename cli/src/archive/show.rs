@@ -41,14 +41,14 @@ pub(super) async fn main(args: &ShowArgs) -> CommandResult {
         #[cfg(feature = "postgres")]
         Source::Database(config) => {
             let mut database = super::database::Database::open(&config, args.source.lineage).await?;
-            for lineage in &database.lineages {
-                let found = database.archive.show(lineage, &args.filter.on(Some(&lineage.network))).await;
-                found?.iter().for_each(|row| keep(ShownRow::of(&lineage.cluster_id.to_string(), row)));
+            for cluster in &database.clusters {
+                let found = database.archive.show(cluster, &args.filter.on(Some(&cluster.network))).await;
+                found?.iter().for_each(|row| keep(ShownRow::of(&cluster.cluster_id.to_string(), row)));
             }
             super::local::ReadSummary::default()
         }
         Source::Local(archive) => {
-            let cluster_id = archive.lineage.to_string();
+            let cluster_id = archive.cluster_id.to_string();
             let mut filter = args.filter.on(archive.network.as_deref());
             let read = read_rows(&archive, |row| {
                 if let Change::ClusterInitialised(identity) = &row.change {

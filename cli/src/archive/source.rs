@@ -89,7 +89,7 @@ pub(super) struct LocalArchive {
     /// The segments.
     pub(super) dir: PathBuf,
     /// The cluster that must have written them.
-    pub(super) lineage: ClusterId,
+    pub(super) cluster_id: ClusterId,
     /// The genesis validators root and the network's name, if a configuration states them.
     pub(super) genesis: Option<Root>,
     pub(super) network: Option<String>,
@@ -157,7 +157,7 @@ impl SourceArgs {
         Ok(Source::Local(LocalArchive {
             dir: config.node.data_dir.join(SEGMENTS),
             data_dir: Some(config.node.data_dir),
-            lineage: self.lineage.unwrap_or(config.cluster_id),
+            cluster_id: self.lineage.unwrap_or(config.cluster_id),
             genesis: Some(genesis),
             network: Some(network.name().to_owned()),
         }))
@@ -166,7 +166,8 @@ impl SourceArgs {
 
 /// A data directory names its cluster; a copy of segments does not.
 fn in_directory(dir: &Path, wanted: Option<ClusterId>) -> CommandResult<LocalArchive> {
-    let copy = |lineage| LocalArchive { data_dir: None, dir: dir.to_owned(), lineage, genesis: None, network: None };
+    let copy =
+        |cluster_id| LocalArchive { data_dir: None, dir: dir.to_owned(), cluster_id, genesis: None, network: None };
     match consigner_storage::identity_of(dir).map(|identity| ClusterId(identity.cluster_id)) {
         Ok(own) if wanted.is_some_and(|wanted| wanted != own) => {
             Err(usage(format!("{} belongs to cluster {own}", dir.display())))

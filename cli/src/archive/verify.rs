@@ -131,17 +131,17 @@ async fn verify_database(
     live: Option<&Live>,
 ) -> Result<Vec<Verified>> {
     use super::database::Database;
-    let Database { mut archive, lineages } = Database::open(config, args.source.lineage).await?;
+    let Database { mut archive, clusters } = Database::open(config, args.source.lineage).await?;
     let mut verified = Vec::new();
     // A live cluster that does not report its id is assumed to be the newest.
     let live_id = live.and_then(|live| live.cluster_id.as_ref());
-    let named = lineages.iter().position(|lineage| Some(&lineage.cluster_id.to_string()) == live_id);
-    for (position, lineage) in lineages.iter().enumerate() {
-        let is_newest = position + 1 == lineages.len();
+    let named = clusters.iter().position(|cluster| Some(&cluster.cluster_id.to_string()) == live_id);
+    for (position, cluster) in clusters.iter().enumerate() {
+        let is_newest = position + 1 == clusters.len();
         let live = live.filter(|_| named.map_or(is_newest, |named| named == position));
         let mark = live.and_then(|live| live.mark);
         let report =
-            consigner_storage::archive::verify(&mut archive, lineage, mark, verify_progress("rows", 1)).await?;
+            consigner_storage::archive::verify(&mut archive, cluster, mark, verify_progress("rows", 1)).await?;
         let gaps = report.gaps.iter().map(|gap| {
             format!(
                 "the rows of log indexes {} to {} are lost ({}); the greatest numbers of {} validators stand for them",
@@ -164,7 +164,7 @@ async fn verify_database(
         if let Some(live) = live {
             // A restored cluster also knows what its predecessors signed.
             let knows_all = args.source.lineage.is_none() && is_newest;
-            let known = if knows_all { vec![None] } else { lineages[..=position].iter().map(Some).collect() };
+            let known = if knows_all { vec![None] } else { clusters[..=position].iter().map(Some).collect() };
             let mut maxima = Maxima::default();
             for whose in known {
                 archive.maxima(whose).await?.iter().for_each(|history| maxima.add_history(history));
@@ -172,7 +172,7 @@ async fn verify_database(
             one.live = Some(live.compare(maxima, one.upto, true).await?);
         }
         if named == Some(position) {
-            let newer = archive.successor(lineage, consigner_node::archive::SUCCESSOR_SILENT).await?;
+            let newer = archive.successor(cluster, consigner_node::archive::SUCCESSOR_SILENT).await?;
             one.replaced_by = newer.map(|newer| newer.to_string());
         }
         verified.push(one);
@@ -181,7 +181,7 @@ async fn verify_database(
 }
 
 async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Verified> {
-    let verify = || verify_segments(&archive.dir, &archive.lineage, &mut verify_progress("KiB", 1024));
+    let verify = || verify_segments(&archive.dir, &archive.cluster_id, &mut verify_progress("KiB", 1024));
     let report = archive.dir.is_dir().then(verify).transpose()?;
     let mut maxima = Maxima::default();
     let read = read_rows(archive, |row| {
@@ -189,7 +189,7 @@ async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Ver
         Ok(())
     })?;
     let mut one = Verified {
-        lineage: archive.lineage.to_string(),
+        lineage: archive.cluster_id.to_string(),
         rows: read.rows,
         upto: read.last,
         notes: vec![read.tail_note()],

@@ -38,14 +38,14 @@ async fn archive(postgres: &Postgres, identity: &ClusterIdentity, public_key: Pu
     let roles = Roles { writer: Some(WRITER.to_owned()), reader: Some(READER.to_owned()) };
     migrate::apply(&mut db(postgres, OWNER).connect().await.unwrap(), &roles).await.unwrap();
     let mut writer = db(postgres, WRITER).connect().await.unwrap();
-    let lineage = writer.enter(identity).await.unwrap();
+    let archived = writer.enter(identity).await.unwrap();
     let duty = AgreedDuty::Attestation { source_epoch: target_epoch - 1, target_epoch };
     let change = Change::SignedVia { public_key, duty, signing_root: Root([5; 32]), peer: "vc".to_owned(), node: 1 };
     let rows: Vec<_> = archive_rows(1 << 20, 1, vec![change]).collect();
-    let before = ArchiveCursor::begin(&lineage.cluster_id);
+    let before = ArchiveCursor::begin(&archived.cluster_id);
     let mut after = before;
     after.add(&rows[0]);
-    writer.write(&lineage, &before, &rows, &after, 1).await.unwrap();
+    writer.write(&archived, &before, &rows, &after, 1).await.unwrap();
 }
 
 /// The configuration of the new cluster's only node, and one that says where the archive is.

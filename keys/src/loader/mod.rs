@@ -336,6 +336,6 @@ impl KeyLoader {
 
 impl fmt::Debug for KeyLoader {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(formatter, "Custody({:?}, {:?})", self.keyring, self.sealers)
+        write!(formatter, "KeyLoader({:?}, {:?})", self.keyring, self.sealers)
     }
 }

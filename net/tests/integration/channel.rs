@@ -17,7 +17,7 @@ use tokio::task::JoinSet;
 
 const LIMIT: usize = 4 << 20;
 
-fn peer_door(name: &str, pki: &Pki) -> ListenerOptions {
+fn peer_listener(name: &str, pki: &Pki) -> ListenerOptions {
     let tls = ReloadableTls::load(pki.server_files(), ALPN_PEER).unwrap();
     ListenerOptions { limits: ListenerLimits::peer(), ..config(name, Some(tls)) }
 }
@@ -42,7 +42,7 @@ async fn open_with_silence(config: ListenerOptions) -> Open {
 #[tokio::test]
 async fn a_call_carries_path_headers_and_body_both_ways() {
     let pki = Pki::new();
-    let door = open_with(peer_door("call", &pki), |request: Request<Incoming>| async move {
+    let server = open_with(peer_listener("call", &pki), |request: Request<Incoming>| async move {
         assert_eq!(request.extensions().get::<Peer>().unwrap().name(), "node2");
         assert_eq!((request.method().as_str(), request.uri().path()), ("POST", "/raft/append"));
         assert_eq!(request.headers()["cluster"], "abc");
@@ -51,7 +51,7 @@ async fn a_call_carries_path_headers_and_body_both_ways() {
         response
     })
     .await;
-    let channel = pki.channel("node2", &door.host_port());
+    let channel = pki.channel("node2", &server.host_port());
     assert!(!channel.is_connected(), "connects at the first call");
     let headers = [(HeaderName::from_static("cluster"), HeaderValue::from_static("abc"))];
     let answer = channel.call("/raft/append", &headers, Bytes::from_static(b"entries"), LONG, LIMIT).await.unwrap();
@@ -62,8 +62,8 @@ async fn a_call_carries_path_headers_and_body_both_ways() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn hundreds_of_concurrent_calls_share_one_connection() {
     let pki = Pki::new();
-    let door = open(peer_door("concurrent", &pki)).await;
-    let channel = pki.channel("node2", &door.host_port());
+    let server = open(peer_listener("concurrent", &pki)).await;
+    let channel = pki.channel("node2", &server.host_port());
     let mut calls = JoinSet::new();
     for number in 0..200_usize {
         let channel = channel.clone();
@@ -77,20 +77,20 @@ async fn hundreds_of_concurrent_calls_share_one_connection() {
         });
     }
     calls.join_all().await;
-    assert_eq!(door.counters.accepted.get(), 1);
+    assert_eq!(server.counters.accepted.get(), 1);
 }
 
 #[tokio::test]
 async fn a_restarted_server_is_found_again() {
     let pki = Pki::new();
-    let mut first = peer_door("restart", &pki);
+    let mut first = peer_listener("restart", &pki);
     first.addr = support::lasting();
-    let door = open(first).await;
-    let (addr, channel) = (door.addr, pki.channel("node2", &door.host_port()));
+    let server = open(first).await;
+    let (addr, channel) = (server.addr, pki.channel("node2", &server.host_port()));
     for _ in 0..3 {
         call(&channel, b"up").await.unwrap();
     }
-    assert_eq!(door.close().await, 0);
+    assert_eq!(server.close().await, 0);
 
     let error = call(&channel, b"down").await.expect_err("nobody listens");
     assert!(matches!(error, ChannelError::ConnectRefused { .. }), "{error:?}");
@@ -99,41 +99,41 @@ async fn a_restarted_server_is_found_again() {
     let impatient = channel.call("/", &[], Bytes::new(), Duration::ZERO, LIMIT).await.expect_err("nobody listens");
     assert!(impatient.is_unreachable(), "{impatient:?}");
 
-    let mut again = peer_door("restarted", &pki);
+    let mut again = peer_listener("restarted", &pki);
     again.addr = addr;
-    let door = open(again).await;
+    let server = open(again).await;
     let began = Instant::now();
     let (_, body) = call(&channel, b"again").await.unwrap();
     assert_eq!(body.as_ref(), b"again");
     assert!(began.elapsed() < support::PATIENCE, "found after {:?}", began.elapsed());
-    assert_eq!(door.counters.accepted.get(), 1);
+    assert_eq!(server.counters.accepted.get(), 1);
 }
 
 #[tokio::test]
 async fn a_deadline_ends_the_call_and_a_silent_connection_is_replaced() {
     let pki = Pki::new();
-    let door = open_with_silence(peer_door("deadline", &pki)).await;
-    let channel = pki.channel("node2", &door.host_port());
+    let server = open_with_silence(peer_listener("deadline", &pki)).await;
+    let channel = pki.channel("node2", &server.host_port());
     let short = Duration::from_millis(50);
     unless_held_up(async || {
         call(&channel, b"warm").await.unwrap();
-        let before = door.counters.accepted.get();
+        let before = server.counters.accepted.get();
         let began = Instant::now();
         let error = channel.call("/never", &[], Bytes::new(), short, LIMIT).await.expect_err("no answer");
         let took = began.elapsed();
         assert!(matches!(error, ChannelError::Deadline { sent: true, .. }), "{error:?}");
         assert!(!error.is_unreachable(), "it may have been processed");
         call(&channel, b"still").await.unwrap();
-        (took, door.counters.accepted.get() == before)
+        (took, server.counters.accepted.get() == before)
     })
     .await;
 
-    let (before, long) = (door.counters.accepted.get(), Duration::from_millis(300));
+    let (before, long) = (server.counters.accepted.get(), Duration::from_millis(300));
     channel.call("/never", &[], Bytes::new(), long, LIMIT).await.expect_err("no answer");
     assert!(channel.fell_silent());
     call(&channel, b"fresh").await.unwrap();
     assert!(!channel.fell_silent());
-    assert_eq!(door.counters.accepted.get(), before + 1, "a connection without any answer is given up");
+    assert_eq!(server.counters.accepted.get(), before + 1, "a connection without any answer is given up");
 }
 
 /// A silence of less than this is no reason to give a connection up.
@@ -154,11 +154,11 @@ async fn unless_held_up(attempt: impl AsyncFn() -> (Duration, bool)) {
 #[tokio::test]
 async fn a_slow_answer_among_others_does_not_cost_the_connection() {
     let pki = Pki::new();
-    let door = open_with_silence(peer_door("among", &pki)).await;
-    let channel = pki.channel("node2", &door.host_port());
+    let server = open_with_silence(peer_listener("among", &pki)).await;
+    let channel = pki.channel("node2", &server.host_port());
     unless_held_up(async || {
         call(&channel, b"before").await.unwrap();
-        let before = door.counters.accepted.get();
+        let before = server.counters.accepted.get();
         let slow = tokio::spawn({
             let channel = channel.clone();
             async move { channel.call("/never", &[], Bytes::new(), Duration::from_millis(400), LIMIT).await }
@@ -171,7 +171,7 @@ async fn a_slow_answer_among_others_does_not_cost_the_connection() {
         }
         slow.await.unwrap().expect_err("no answer");
         call(&channel, b"after").await.unwrap();
-        (longest, door.counters.accepted.get() == before)
+        (longest, server.counters.accepted.get() == before)
     })
     .await;
 }
@@ -193,20 +193,20 @@ async fn a_frozen_server_costs_only_the_callers_deadline() {
 #[tokio::test]
 async fn an_oversized_answer_is_refused_without_losing_the_connection() {
     let pki = Pki::new();
-    let door = open(peer_door("oversized", &pki)).await;
-    let channel = pki.channel("node2", &door.host_port());
+    let server = open(peer_listener("oversized", &pki)).await;
+    let channel = pki.channel("node2", &server.host_port());
     let body = Bytes::from(vec![7; 1 << 20]);
     let error = channel.call("/", &[], body.clone(), LONG, (1 << 20) - 1).await.expect_err("one byte too long");
     assert!(matches!(error, ChannelError::TooLarge { limit: 1_048_575, .. }), "{error:?}");
     let (_, whole) = channel.call("/", &[], body, LONG, 1 << 20).await.unwrap();
-    assert_eq!((whole.len(), door.counters.accepted.get()), (1 << 20, 1));
+    assert_eq!((whole.len(), server.counters.accepted.get()), (1 << 20, 1));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dropped_calls_reset_only_themselves() {
     let pki = Pki::new();
-    let door = open_with_silence(peer_door("dropped", &pki)).await;
-    let channel = pki.channel("node2", &door.host_port());
+    let server = open_with_silence(peer_listener("dropped", &pki)).await;
+    let channel = pki.channel("node2", &server.host_port());
     call(&channel, b"warm").await.unwrap();
     for _ in 0..3 {
         let mut calls = JoinSet::new();
@@ -218,14 +218,14 @@ async fn dropped_calls_reset_only_themselves() {
         calls.shutdown().await;
         call(&channel, b"after").await.unwrap();
     }
-    assert_eq!(door.counters.accepted.get(), 1);
+    assert_eq!(server.counters.accepted.get(), 1);
 }
 
 #[tokio::test]
 async fn one_attempt_serves_all_who_wait_and_survives_those_who_leave() {
     let pki = Pki::new();
-    let door = open(peer_door("single-flight", &pki)).await;
-    let channel = pki.channel("node2", &door.host_port());
+    let server = open(peer_listener("single-flight", &pki)).await;
+    let channel = pki.channel("node2", &server.host_port());
     let impatient = channel.call("/", &[], Bytes::new(), Duration::ZERO, LIMIT).await.expect_err("no time to connect");
     assert!(impatient.is_unreachable(), "{impatient:?}");
     let mut calls = JoinSet::new();
@@ -234,14 +234,14 @@ async fn one_attempt_serves_all_who_wait_and_survives_those_who_leave() {
         calls.spawn(async move { call(&channel, b"x").await.unwrap() });
     }
     calls.join_all().await;
-    assert_eq!(door.counters.accepted.get(), 1);
+    assert_eq!(server.counters.accepted.get(), 1);
 }
 
 #[tokio::test]
 async fn distrust_on_either_side_is_a_tls_error_and_means_not_processed() {
     let (pki, foreign) = (Pki::new(), Pki::new());
-    let door = open(peer_door("distrust", &pki)).await;
-    let addr = door.host_port();
+    let server = open(peer_listener("distrust", &pki)).await;
+    let addr = server.host_port();
 
     let unknown_to_us = foreign.channel("node2", &addr);
     let error = call(&unknown_to_us, b"").await.expect_err("we do not trust the server");
@@ -270,10 +270,10 @@ async fn distrust_on_either_side_is_a_tls_error_and_means_not_processed() {
 #[tokio::test]
 async fn a_server_that_dies_under_a_call_is_closed_not_unreachable() {
     let pki = Pki::new();
-    let mut config = peer_door("dies", &pki);
+    let mut config = peer_listener("dies", &pki);
     config.limits.drain_timeout = Duration::ZERO;
-    let door = open_with_silence(config).await;
-    let channel = pki.channel("node2", &door.host_port());
+    let server = open_with_silence(config).await;
+    let channel = pki.channel("node2", &server.host_port());
     call(&channel, b"warm").await.unwrap();
     let pending = tokio::spawn({
         let channel = channel.clone();
@@ -281,7 +281,7 @@ async fn a_server_that_dies_under_a_call_is_closed_not_unreachable() {
     });
     // Ordered behind the pending call on the same connection.
     call(&channel, b"behind").await.unwrap();
-    door.close().await;
+    server.close().await;
     let error = pending.await.unwrap().expect_err("cut");
     assert!(matches!(error, ChannelError::Closed { .. }), "{error:?}");
     assert!(!error.is_unreachable(), "it may have been processed");
@@ -323,8 +323,8 @@ async fn an_address_that_swallows_everything_is_given_up_with_and_without_a_deto
 }
 
 /// A channel whose connections take `delay` to make.
-async fn slow_to_connect(pki: &Pki, door: &Open, delay: Duration) -> PeerChannel {
-    let inside = door.host_port();
+async fn slow_to_connect(pki: &Pki, server: &Open, delay: Duration) -> PeerChannel {
+    let inside = server.host_port();
     let outside = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let channel = pki.channel("node1", &outside.local_addr().unwrap().to_string());
     tokio::spawn(async move {
@@ -332,8 +332,8 @@ async fn slow_to_connect(pki: &Pki, door: &Open, delay: Duration) -> PeerChannel
             let inside = inside.clone();
             tokio::spawn(async move {
                 tokio::time::sleep(delay).await;
-                let mut door = tokio::net::TcpStream::connect(inside).await?;
-                tokio::io::copy_bidirectional(&mut caller, &mut door).await
+                let mut server = tokio::net::TcpStream::connect(inside).await?;
+                tokio::io::copy_bidirectional(&mut caller, &mut server).await
             });
         }
     });
@@ -343,8 +343,8 @@ async fn slow_to_connect(pki: &Pki, door: &Open, delay: Duration) -> PeerChannel
 #[tokio::test]
 async fn a_busy_connection_outlasts_a_stall_that_is_shorter_than_connecting() {
     let pki = Pki::new();
-    let door = open_with_silence(peer_door("stall", &pki)).await;
-    let channel = slow_to_connect(&pki, &door, Duration::from_millis(800)).await;
+    let server = open_with_silence(peer_listener("stall", &pki)).await;
+    let channel = slow_to_connect(&pki, &server, Duration::from_millis(800)).await;
     let mut calls = tokio::task::JoinSet::new();
     for _ in 0..200 {
         let channel = channel.clone();
@@ -361,9 +361,9 @@ async fn a_busy_connection_outlasts_a_stall_that_is_shorter_than_connecting() {
 #[tokio::test]
 async fn a_node_too_far_for_the_usual_attempts_is_reached_in_the_end() {
     let pki = Pki::new();
-    let door = open(peer_door("far", &pki)).await;
+    let server = open(peer_listener("far", &pki)).await;
     // Longer than a greeting may usually take.
-    let channel = slow_to_connect(&pki, &door, Duration::from_millis(2_500)).await;
+    let channel = slow_to_connect(&pki, &server, Duration::from_millis(2_500)).await;
     let answered = async { while call(&channel, b"").await.is_err() {} };
     tokio::time::timeout(LONG, answered).await.unwrap();
     assert!(channel.is_connected(), "a quick attempt that fails afterwards leaves the connection alone");

@@ -44,8 +44,8 @@ async fn a_307_is_followed_with_method_and_body() {
 #[tokio::test]
 async fn a_redirect_is_an_answer_unless_following_was_asked_for() {
     let pki = Pki::new();
-    let door = open_redirect("answer", &pki, StatusCode::TEMPORARY_REDIRECT, "https://leader".to_owned()).await;
-    let response = pki.https("vc").request(Method::GET, &door.url("/x"), &[], Bytes::new(), LONG).await.unwrap();
+    let server = open_redirect("answer", &pki, StatusCode::TEMPORARY_REDIRECT, "https://leader".to_owned()).await;
+    let response = pki.https("vc").request(Method::GET, &server.url("/x"), &[], Bytes::new(), LONG).await.unwrap();
     assert_eq!(response.status, StatusCode::TEMPORARY_REDIRECT);
     assert_eq!(response.headers[header::LOCATION], "https://leader/x");
 }
@@ -66,24 +66,24 @@ async fn loops_and_downgrades_are_not_followed() {
 #[tokio::test]
 async fn connections_are_kept_alive_and_used_again() {
     let pki = Pki::new();
-    let door = open(config("keep-alive", pki.server())).await;
+    let server = open(config("keep-alive", pki.server())).await;
     let client = pki.https("vc");
     for round in 0..20 {
         let body = Bytes::from(vec![round; 1000 * usize::from(round)]);
-        let response = client.request(Method::POST, &door.url("/"), &[], body.clone(), LONG).await.unwrap();
+        let response = client.request(Method::POST, &server.url("/"), &[], body.clone(), LONG).await.unwrap();
         assert!(response.body == body);
     }
-    assert_eq!(door.counters.accepted.get(), 1);
+    assert_eq!(server.counters.accepted.get(), 1);
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn concurrent_requests_get_connections_of_their_own_and_keep_a_few() {
     let pki = Pki::new();
-    let door = open(config("concurrent", pki.server())).await;
+    let server = open(config("concurrent", pki.server())).await;
     let client = pki.https("vc");
     let mut requests = tokio::task::JoinSet::new();
     for number in 0..32_u8 {
-        let (client, url) = (client.clone(), door.url("/"));
+        let (client, url) = (client.clone(), server.url("/"));
         requests.spawn(async move {
             let body = Bytes::from(vec![number; 100]);
             let response = client.request(Method::POST, &url, &[], body.clone(), LONG).await.unwrap();
@@ -91,7 +91,7 @@ async fn concurrent_requests_get_connections_of_their_own_and_keep_a_few() {
         });
     }
     requests.join_all().await;
-    support::until("all but four to be closed", || door.counters.open() <= 4).await;
+    support::until("all but four to be closed", || server.counters.open() <= 4).await;
 }
 
 #[tokio::test]
@@ -99,16 +99,16 @@ async fn a_restarted_server_is_found_with_stale_connections_in_the_pool() {
     let pki = Pki::new();
     let mut before = config("before", pki.server());
     before.addr = support::lasting();
-    let door = open(before).await;
+    let server = open(before).await;
     let client = pki.https("vc");
-    let (addr, url) = (door.addr, door.url("/"));
+    let (addr, url) = (server.addr, server.url("/"));
     client.request(Method::GET, &url, &[], Bytes::new(), LONG).await.unwrap();
-    door.close().await;
+    server.close().await;
     let error = client.request(Method::GET, &url, &[], Bytes::new(), LONG).await.expect_err("nobody listens");
     assert!(matches!(error, ClientError::Connect { .. }), "{error:?}");
     let mut again = config("after", pki.server());
     again.addr = addr;
-    let _door = open(again).await;
+    let _server = open(again).await;
     let response = client.request(Method::GET, &url, &[], Bytes::new(), LONG).await.unwrap();
     assert_eq!(response.status, StatusCode::OK);
 }
@@ -116,16 +116,16 @@ async fn a_restarted_server_is_found_with_stale_connections_in_the_pool() {
 #[tokio::test]
 async fn a_host_header_can_be_chosen() {
     let pki = Pki::new();
-    let door = open(config("host", pki.server())).await;
+    let server = open(config("host", pki.server())).await;
     let headers = [(header::HOST, HeaderValue::from_static("evil.example"))];
-    let response = pki.https("vc").request(Method::GET, &door.url("/"), &headers, Bytes::new(), LONG).await.unwrap();
+    let response = pki.https("vc").request(Method::GET, &server.url("/"), &headers, Bytes::new(), LONG).await.unwrap();
     assert_eq!(response.headers["host-seen"], "evil.example");
 }
 
 #[tokio::test]
 async fn a_deadline_covers_the_whole_answer() {
     let pki = Pki::new();
-    let door = open_with(config("late", pki.server()), |request: Request<Incoming>| async move {
+    let server = open_with(config("late", pki.server()), |request: Request<Incoming>| async move {
         if request.uri().path() == "/never" {
             std::future::pending::<()>().await;
         }
@@ -134,16 +134,16 @@ async fn a_deadline_covers_the_whole_answer() {
     .await;
     let client = pki.https("vc");
     let short = Duration::from_millis(50);
-    let error = client.request(Method::GET, &door.url("/never"), &[], Bytes::new(), short).await.expect_err("late");
+    let error = client.request(Method::GET, &server.url("/never"), &[], Bytes::new(), short).await.expect_err("late");
     assert!(matches!(error, ClientError::Deadline { .. }), "{error:?}");
-    let response = client.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await.unwrap();
+    let response = client.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await.unwrap();
     assert_eq!(response.status, StatusCode::OK);
 }
 
 #[tokio::test]
 async fn a_server_of_another_ca_is_a_tls_error() {
     let (pki, foreign) = (Pki::new(), Pki::new());
-    let door = open(config("foreign", pki.server())).await;
-    let error = foreign.https("vc").request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await;
+    let server = open(config("foreign", pki.server())).await;
+    let error = foreign.https("vc").request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await;
     assert!(matches!(error, Err(ClientError::Tls { .. })), "{error:?}");
 }

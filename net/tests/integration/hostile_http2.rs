@@ -23,7 +23,7 @@ const MEMORY_MIB: usize = 128;
 /// A listener whose program counts.
 struct Counting {
     pki: Pki,
-    door: Open,
+    listener: Open,
     served: Arc<AtomicUsize>,
     running: Arc<AtomicUsize>,
     running_max: Arc<AtomicUsize>,
@@ -54,7 +54,7 @@ impl Counting {
         change(&mut config.limits);
         let [served, running, running_max] = [(); 3].map(|()| Arc::new(AtomicUsize::new(0)));
         let counts = (served.clone(), running.clone(), running_max.clone());
-        let door = open_with(config, move |request| {
+        let listener = open_with(config, move |request| {
             let (served, running, running_max) = counts.clone();
             async move {
                 let _running = Running::begin(&running, &running_max);
@@ -68,11 +68,11 @@ impl Counting {
             }
         })
         .await;
-        Self { pki, door, served, running, running_max, memory: resident_mib() }
+        Self { pki, listener, served, running, running_max, memory: resident_mib() }
     }
 
     async fn hostile(&self) -> Hostile {
-        Hostile::greeted(&self.pki, &self.door, &[]).await
+        Hostile::greeted(&self.pki, &self.listener, &[]).await
     }
 
     fn served(&self) -> usize {
@@ -82,7 +82,7 @@ impl Counting {
     /// Others are served while the attacker is still connected, and memory is where it was.
     async fn is_unaffected(&self) {
         let honest = HttpsClient::new(self.pki.client_tls("honest"), 0);
-        let answer = honest.request(Method::GET, &self.door.url("/"), &[], Bytes::new(), LONG).await.unwrap();
+        let answer = honest.request(Method::GET, &self.listener.url("/"), &[], Bytes::new(), LONG).await.unwrap();
         assert_eq!(answer.status, StatusCode::OK);
         let grown = resident_mib().saturating_sub(self.memory);
         assert!(grown < MEMORY_MIB, "{grown} MiB more");
@@ -91,8 +91,8 @@ impl Counting {
 
 #[tokio::test]
 async fn rapid_resets_never_run_more_than_the_streams_allowed() {
-    let door = Counting::open("rapid-reset", |_| {}).await;
-    let mut hostile = door.hostile().await;
+    let server = Counting::open("rapid-reset", |_| {}).await;
+    let mut hostile = server.hostile().await;
     let end = hostile
         .flood(50_000, |number| {
             let stream = 2 * number + 1;
@@ -100,21 +100,21 @@ async fn rapid_resets_never_run_more_than_the_streams_allowed() {
             [request, frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes())].concat()
         })
         .await;
-    door.is_unaffected().await;
-    let most = door.running_max.load(Ordering::SeqCst);
+    server.is_unaffected().await;
+    let most = server.running_max.load(Ordering::SeqCst);
     assert!(most <= ListenerLimits::default().http2_streams_max as usize + 1, "{most} at one time ({end:?})");
     drop(hostile);
-    until("all of them to be dropped", || door.running.load(Ordering::SeqCst) == 0).await;
-    until("the connection to be gone", || door.door.counters.open() == 0).await;
+    until("all of them to be dropped", || server.running.load(Ordering::SeqCst) == 0).await;
+    until("the connection to be gone", || server.listener.counters.open() == 0).await;
 }
 
 #[tokio::test]
 async fn streams_beyond_the_limit_are_refused() {
-    let door = Counting::open("many-streams", |_| {}).await;
-    let mut hostile = door.hostile().await;
+    let server = Counting::open("many-streams", |_| {}).await;
+    let mut hostile = server.hostile().await;
     hostile.flood(5000, |number| frame(HEADERS, END_HEADERS | END_STREAM, 2 * number + 1, GET)).await;
-    door.is_unaffected().await;
-    let most = door.running_max.load(Ordering::SeqCst);
+    server.is_unaffected().await;
+    let most = server.running_max.load(Ordering::SeqCst);
     assert!(most <= ListenerLimits::default().http2_streams_max as usize + 1, "{most} at one time");
 }
 
@@ -124,13 +124,13 @@ async fn a_head_without_an_end_closes_the_connection() {
     for (name, payload) in
         [("continuation", filled.as_slice()), ("continuation-empty", &[]), ("continuation-tiny", &GET[..1])]
     {
-        let door = Counting::open(name, |_| {}).await;
-        let mut hostile = door.hostile().await;
+        let server = Counting::open(name, |_| {}).await;
+        let mut hostile = server.hostile().await;
         hostile.writer.write_all(&frame(HEADERS, END_STREAM, 1, GET)).await.unwrap();
         let end = hostile.flood(200_000, |_| frame(CONTINUATION, 0, 1, payload)).await;
         assert_eq!(end, End::Closed, "{name}");
-        door.is_unaffected().await;
-        assert_eq!(door.served(), 1, "the honest one only");
+        server.is_unaffected().await;
+        assert_eq!(server.served(), 1, "the honest one only");
     }
 }
 
@@ -141,26 +141,26 @@ async fn floods_of_control_frames_meet_back_pressure_or_an_end() {
     let update = frame(WINDOW_UPDATE, 0, 0, &1_u32.to_be_bytes());
     let unknown = frame(0x42, 0, 0, &[0; 100]);
     for (name, one) in [("pings", ping), ("settings", settings), ("window-updates", update), ("unknown", unknown)] {
-        let door = Counting::open(name, |limits| limits.idle_timeout = Duration::from_secs(3)).await;
-        let mut hostile = door.hostile().await;
+        let server = Counting::open(name, |limits| limits.idle_timeout = Duration::from_secs(3)).await;
+        let mut hostile = server.hostile().await;
         let hundred = one.repeat(100);
         // Nothing is read: whatever the listener answers piles up.
         let end = hostile.flood(20_000, |_| hundred.clone()).await;
-        door.is_unaffected().await;
+        server.is_unaffected().await;
         // Such frames are no requests: the connection is idle all the while.
-        until("the connection to be gone", || door.door.counters.open() == 0).await;
-        assert_eq!(door.served(), 1, "{name}: {end:?}");
+        until("the connection to be gone", || server.listener.counters.open() == 0).await;
+        assert_eq!(server.served(), 1, "{name}: {end:?}");
     }
 }
 
 #[tokio::test]
 async fn a_header_list_over_the_limit_reaches_nobody() {
-    let door = Counting::open("header-list", |_| {}).await;
+    let server = Counting::open("header-list", |_| {}).await;
     let many: Vec<u8> = (0..12).flat_map(|number| header(&format!("x-{number}"), &"y".repeat(4000))).collect();
     // Each reference to a remembered header takes one byte and means four thousand.
     let bomb = [remembered("x", &"y".repeat(3900)), vec![0xbe; 4000]].concat();
     for (what, headers) in [("many", many), ("bomb", bomb)] {
-        let mut hostile = door.hostile().await;
+        let mut hostile = server.hostile().await;
         let block = [GET, &header("answer-me", "")[..], &headers].concat();
         let mut parts = block.chunks(16 << 10).peekable();
         let mut request = frame(HEADERS, END_STREAM, 1, parts.next().unwrap());
@@ -178,49 +178,49 @@ async fn a_header_list_over_the_limit_reaches_nobody() {
             }
         };
         assert!(refused, "{what}");
-        assert_eq!(door.served(), 0, "{what}");
+        assert_eq!(server.served(), 0, "{what}");
     }
-    door.is_unaffected().await;
+    server.is_unaffected().await;
 }
 
 #[tokio::test]
 async fn a_closed_window_does_not_hold_a_connection_open_for_ever() {
-    let door = Counting::open("zero-window", |limits| limits.stall_timeout = Duration::from_secs(3)).await;
+    let server = Counting::open("zero-window", |limits| limits.stall_timeout = Duration::from_secs(3)).await;
     // SETTINGS_INITIAL_WINDOW_SIZE = 0: no byte of any answer may be sent.
-    let mut hostile = Hostile::greeted(&door.pki, &door.door, &[(4, 0)]).await;
+    let mut hostile = Hostile::greeted(&server.pki, &server.listener, &[(4, 0)]).await;
     let ask = |number: u32| {
         frame(HEADERS, END_HEADERS | END_STREAM, 2 * number + 1, &[GET, &header("answer-me", "")].concat())
     };
     assert_eq!(hostile.flood(100, ask).await, End::Taken);
-    until("all to be answered", || door.served() == 100).await;
+    until("all to be answered", || server.served() == 100).await;
     // It looks alive all the while.
     let pinging = async {
         while hostile.writer.write_all(&frame(PING, 0, 0, &[0; 8])).await.is_ok() {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     };
-    tokio::time::timeout(support::PATIENCE, pinging).await.expect("the door should have cut it");
-    until("the cut", || door.door.counters.cut.get() == 1 && door.door.counters.open() == 0).await;
-    door.is_unaffected().await;
+    tokio::time::timeout(support::PATIENCE, pinging).await.expect("the listener should have cut it");
+    until("the cut", || server.listener.counters.cut.get() == 1 && server.listener.counters.open() == 0).await;
+    server.is_unaffected().await;
 }
 
 #[tokio::test]
 async fn empty_data_frames_do_not_pile_up() {
-    let door = Counting::open("empty-data", |_| {}).await;
-    let mut hostile = door.hostile().await;
+    let server = Counting::open("empty-data", |_| {}).await;
+    let mut hostile = server.hostile().await;
     hostile.writer.write_all(&frame(HEADERS, END_HEADERS, 1, POST)).await.unwrap();
     let hundred = frame(DATA, 0, 1, &[]).repeat(100);
     let end = hostile.flood(20_000, |_| hundred.clone()).await;
-    door.is_unaffected().await;
+    server.is_unaffected().await;
     drop(hostile);
-    until("it to be gone", || door.door.counters.open() == 0).await;
+    until("it to be gone", || server.listener.counters.open() == 0).await;
     assert!(matches!(end, End::Closed | End::Taken | End::Blocked));
-    assert_eq!(door.running.load(Ordering::SeqCst), 0);
+    assert_eq!(server.running.load(Ordering::SeqCst), 0);
 }
 
 #[tokio::test]
 async fn malformed_frames_end_the_connection_with_a_reason() {
-    let door = Counting::open("malformed-frames", |_| {}).await;
+    let server = Counting::open("malformed-frames", |_| {}).await;
     let get = |stream: u32| frame(HEADERS, END_HEADERS | END_STREAM, stream, GET);
     for (what, bytes) in [
         ("a frame longer than allowed", [&[0xff, 0xff, 0xff, DATA, 0, 0, 0, 0, 1][..], &[0; 70_000]].concat()),
@@ -239,18 +239,18 @@ async fn malformed_frames_end_the_connection_with_a_reason() {
         ("a header index that does not exist", frame(HEADERS, END_HEADERS | END_STREAM, 1, &[0xff, 0xff, 0x7f])),
         ("padding longer than the frame", frame(HEADERS, END_HEADERS | END_STREAM | 8, 1, &[200, 0x82])),
     ] {
-        let mut hostile = door.hostile().await;
+        let mut hostile = server.hostile().await;
         // May be cut in the middle.
         let _closed = hostile.writer.write_all(&bytes).await;
         let frames = hostile.frames().await;
         assert!(goaway(&frames).is_some_and(|code| code != 0), "{what}");
     }
     for what in [&b"GET / HTTP/1.1\r\n\r\n"[..], b"PRI * HTTP/2.0\r\n\r\nXX\r\n\r\n", &[0; 100]] {
-        let mut hostile = Hostile::connect(&door.pki, &door.door).await;
+        let mut hostile = Hostile::connect(&server.pki, &server.listener).await;
         let _closed = hostile.writer.write_all(what).await;
         let _closed = hostile.writer.shutdown().await;
         hostile.frames().await;
     }
-    door.is_unaffected().await;
-    assert_eq!(door.served(), 1, "the honest one only");
+    server.is_unaffected().await;
+    assert_eq!(server.served(), 1, "the honest one only");
 }

@@ -30,7 +30,7 @@ enum Says {
 struct Server {
     says: Arc<Mutex<Says>>,
     asked: Arc<AtomicUsize>,
-    door: Open,
+    listener: Open,
 }
 
 impl Server {
@@ -44,7 +44,7 @@ impl Server {
         });
         let (says, asked) = (Arc::new(Mutex::new(says)), Arc::new(AtomicUsize::new(0)));
         let (heard, count) = (says.clone(), asked.clone());
-        let door = open_with(config(name, tls), move |_request| {
+        let listener = open_with(config(name, tls), move |_request| {
             count.fetch_add(1, Ordering::SeqCst);
             let says = heard.lock().unwrap().clone();
             async move {
@@ -61,7 +61,7 @@ impl Server {
             }
         })
         .await;
-        Self { says, asked, door }
+        Self { says, asked, listener }
     }
 
     fn says(&self, says: Says) {
@@ -73,7 +73,7 @@ impl Server {
     }
 
     fn plain_url(&self) -> String {
-        format!("http://127.0.0.1:{}/keys", self.door.addr.port())
+        format!("http://127.0.0.1:{}/keys", self.listener.addr.port())
     }
 }
 
@@ -121,18 +121,18 @@ fn oauth(url: String, ca: Option<PathBuf>, refresh: Duration) -> OAuth {
 async fn keys_come_over_tls_from_a_server_of_the_configured_ca_only() {
     let (pki, foreign, signer) = (Pki::new(), Pki::named("foreign"), Signer::ec("one"));
     let server = Server::open("idp-tls", Some(&pki), Says::Set(set(&[&signer]))).await;
-    let good = Verifier::of(server.door.url("/keys"), Some(pki.ca_file.clone()), REFRESH_MAX);
+    let good = Verifier::of(server.listener.url("/keys"), Some(pki.ca_file.clone()), REFRESH_MAX);
     good.is_ready().await;
     good.verify(&signer.token(&claims(""))).await.unwrap();
     assert_eq!(good.status().keys, 1);
 
     let (asked, stranger) = (server.asked(), foreign.ca_file.clone());
     for (url, ca) in [
-        (server.door.url("/keys"), Some(stranger)),
+        (server.listener.url("/keys"), Some(stranger)),
         // Of no CA that this machine trusts by itself.
-        (server.door.url("/keys"), None),
+        (server.listener.url("/keys"), None),
         // Of another name.
-        (server.door.url("/keys").replace("localhost", "[::1]"), Some(pki.ca_file.clone())),
+        (server.listener.url("/keys").replace("localhost", "[::1]"), Some(pki.ca_file.clone())),
     ] {
         let Ok(verifier) = TokenVerifier::new(oauth(url, ca.clone(), REFRESH_MAX)) else {
             assert_eq!(ca, None, "a machine without roots says so");
@@ -201,7 +201,7 @@ async fn keeps_its_keys(then: Option<Says>, words: &str) {
     match then {
         Some(says) => server.says(says),
         None => {
-            server.door.close().await;
+            server.listener.close().await;
         }
     }
     verifier.fails_with(words).await;

@@ -19,7 +19,7 @@ use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use sha2::{Digest as _, Sha256};
 
-fn door_tls(pki: &Pki, crls: Vec<PathBuf>) -> ListenerTls {
+fn listener_tls(pki: &Pki, crls: Vec<PathBuf>) -> ListenerTls {
     ListenerTls { crls, ..pki.server_files().into() }
 }
 
@@ -35,8 +35,8 @@ async fn for_admins(request: Request<Incoming>) -> Response<Full<Bytes>> {
 }
 
 /// The status that this client of a server of `pki` gets; `None`: refused in the handshake.
-async fn enter(door: &Open, pki: &Pki, client: &Identity) -> Option<StatusCode> {
-    let (answer, ..) = visit(door.addr, pki.raw_client(Some(client), &[&TLS13])).await.ok()?;
+async fn enter(server: &Open, pki: &Pki, client: &Identity) -> Option<StatusCode> {
+    let (answer, ..) = visit(server.addr, pki.raw_client(Some(client), &[&TLS13])).await.ok()?;
     Some(answer.split(' ').nth(1).unwrap().parse().unwrap())
 }
 
@@ -67,9 +67,9 @@ async fn of_two_lists_of_one_ca_the_newer_counts_wherever_it_stands() {
         std::fs::write(&newer_first, pki.crl_pem(&newer) + &pki.crl_pem(&older)).unwrap();
         let in_two_files = vec![older_file.clone(), newer_file.clone()];
         for crls in [in_two_files, vec![newer_file, older_file], vec![older_first], vec![newer_first]] {
-            let door = open(ListenerTls { stale_crl: StaleCrl::Refuse, ..door_tls(&pki, crls.clone()) }).await;
-            assert!(enter(&door, &pki, &one).await.is_some(), "{crls:?}: only the older list names it");
-            assert_eq!(enter(&door, &pki, &two).await, None, "{crls:?}: the newer list names it");
+            let server = open(ListenerTls { stale_crl: StaleCrl::Refuse, ..listener_tls(&pki, crls.clone()) }).await;
+            assert!(enter(&server, &pki, &one).await.is_some(), "{crls:?}: only the older list names it");
+            assert_eq!(enter(&server, &pki, &two).await, None, "{crls:?}: the newer list names it");
         }
     }
 }
@@ -78,9 +78,9 @@ async fn of_two_lists_of_one_ca_the_newer_counts_wherever_it_stands() {
 async fn of_two_lists_of_the_same_age_the_later_in_the_files_counts() {
     let pki = Pki::new();
     let crls = vec![pki.crl("1.pem", &List::of(&[1])), pki.crl("2.pem", &List::of(&[2]))];
-    let door = open(door_tls(&pki, crls)).await;
-    assert!(enter(&door, &pki, &pki.issue_numbered("one", 1)).await.is_some());
-    assert_eq!(enter(&door, &pki, &pki.issue_numbered("two", 2)).await, None);
+    let server = open(listener_tls(&pki, crls)).await;
+    assert!(enter(&server, &pki, &pki.issue_numbered("one", 1)).await.is_some());
+    assert_eq!(enter(&server, &pki, &pki.issue_numbered("two", 2)).await, None);
 }
 
 #[tokio::test]
@@ -90,13 +90,13 @@ async fn lists_of_other_distribution_points_speak_of_other_certificates() {
     let pki = Pki::new();
     let first = pki.crl("1.pem", &List { scope: Some(FIRST), ..List::of(&[1]) });
     let second = pki.crl("2.pem", &List { scope: Some(SECOND), ..List::of(&[2]).since(2021) });
-    let door = open(door_tls(&pki, vec![first, second])).await;
+    let server = open(listener_tls(&pki, vec![first, second])).await;
     for (serial, uri, is_good) in [(1_u64, FIRST, false), (2, FIRST, true), (1, SECOND, true), (2, SECOND, false)] {
         let client = pki.issue_with("scoped", |params| {
             params.serial_number = Some(serial.into());
             params.crl_distribution_points = vec![CrlDistributionPoint { uris: vec![uri.to_owned()] }];
         });
-        assert_eq!(enter(&door, &pki, &client).await.is_some(), is_good, "{serial} of {uri}");
+        assert_eq!(enter(&server, &pki, &client).await.is_some(), is_good, "{serial} of {uri}");
     }
 }
 
@@ -108,9 +108,9 @@ async fn what_a_list_of_all_certificates_revokes_no_other_list_lets_in() {
     let of_the_future = pki.crl("future.pem", &List::of(&[]).since(2300));
     for other in [of_some, of_the_future] {
         for crls in [vec![full.clone(), other.clone()], vec![other.clone(), full.clone()]] {
-            let door = open(door_tls(&pki, crls.clone())).await;
-            assert_eq!(enter(&door, &pki, &pki.issue_numbered("one", 1)).await, None, "{crls:?}");
-            assert!(enter(&door, &pki, &pki.issue_numbered("two", 2)).await.is_some(), "{crls:?}");
+            let server = open(listener_tls(&pki, crls.clone())).await;
+            assert_eq!(enter(&server, &pki, &pki.issue_numbered("one", 1)).await, None, "{crls:?}");
+            assert!(enter(&server, &pki, &pki.issue_numbered("two", 2)).await.is_some(), "{crls:?}");
         }
     }
 }
@@ -127,18 +127,18 @@ async fn no_list_is_passed_over_because_of_how_it_was_saved() {
     let file = pki.dir.path().join("saved.pem");
     for text in [joined, marked, format!("{older}{indented}")] {
         std::fs::write(&file, &text).unwrap();
-        let door = open(door_tls(&pki, vec![file.clone()])).await;
-        assert_eq!(enter(&door, &pki, &one).await, None, "{text}");
+        let server = open(listener_tls(&pki, vec![file.clone()])).await;
+        assert_eq!(enter(&server, &pki, &one).await, None, "{text}");
     }
     // Nor does one count again that somebody has commented out.
     let commented: String = newer.lines().map(|line| format!("# {line}\n")).collect();
     std::fs::write(&file, commented + &older).unwrap();
-    let door = open(door_tls(&pki, vec![file.clone()])).await;
-    assert!(enter(&door, &pki, &one).await.is_some());
+    let server = open(listener_tls(&pki, vec![file.clone()])).await;
+    assert!(enter(&server, &pki, &one).await.is_some());
 
     let der = CertificateRevocationListDer::from_pem_slice(newer.as_bytes()).unwrap();
     std::fs::write(&file, [older.as_bytes(), &der].concat()).unwrap();
-    let error = ReloadableTls::load(door_tls(&pki, vec![file]), ALPN_API).unwrap_err().to_string();
+    let error = ReloadableTls::load(listener_tls(&pki, vec![file]), ALPN_API).unwrap_err().to_string();
     assert!(error.contains("is DER, not PEM"), "{error}");
 }
 
@@ -150,17 +150,17 @@ async fn a_ca_that_was_renewed_under_its_old_name_has_a_list_for_each_key() {
     let nobody = old.dir.path().join("nobody.txt");
     std::fs::write(&nobody, "").unwrap();
     for crls in [vec![of_old.clone(), of_new.clone()], vec![of_new, of_old]] {
-        let tls = door_tls(&old, crls.clone());
-        let door = open(tls.clone()).await;
+        let tls = listener_tls(&old, crls.clone());
+        let server = open(tls.clone()).await;
         let trust = ClientTrust::KnownClients(nobody.clone());
-        let admin_door = open(ListenerTls { trust, admin_ca: Some(old.ca_file.clone()), ..tls }).await;
+        let admin_server = open(ListenerTls { trust, admin_ca: Some(old.ca_file.clone()), ..tls }).await;
         let Identity { cert, key } = old.issue("outgoing");
         let outgoing = OutgoingTls { crls, ..ClientTls { cert, key, ca: old.ca_file.clone() }.into() };
         let outgoing = ReloadableClientTls::load(outgoing, ALPN_PEER).unwrap();
         for (pki, serial, is_good) in [(&old, 1, false), (&old, 2, true), (&new, 1, true), (&new, 2, false)] {
             let identity = pki.issue_numbered("numbered", serial);
-            assert_eq!(enter(&door, &old, &identity).await, is_good.then_some(StatusCode::FORBIDDEN), "{serial}");
-            assert_eq!(enter(&admin_door, &old, &identity).await, is_good.then_some(StatusCode::OK), "{serial}");
+            assert_eq!(enter(&server, &old, &identity).await, is_good.then_some(StatusCode::FORBIDDEN), "{serial}");
+            assert_eq!(enter(&admin_server, &old, &identity).await, is_good.then_some(StatusCode::OK), "{serial}");
             let Identity { cert, key } = identity;
             let server = open(ServerTls { cert, key, client_ca: old.ca_file.clone() }.into()).await;
             let client = HttpsClient::new(outgoing.config(), 1);
@@ -182,12 +182,12 @@ async fn intermediate_cas_may_be_renewed_together_with_their_root() {
         below_old.crl("below-old.pem", &List::of(&[1]).since(2021)),
         below_new.crl("below-new.pem", &List::of(&[2])),
     ];
-    let door = open(door_tls(&old, crls)).await;
+    let server = open(listener_tls(&old, crls)).await;
     for (pki, serial, is_good) in
         [(&below_old, 1, false), (&below_old, 2, true), (&below_new, 1, true), (&below_new, 2, false)]
     {
         let client = pki.issue_numbered("numbered", serial);
-        assert_eq!(enter(&door, &old, &client).await.is_some(), is_good, "{serial}");
+        assert_eq!(enter(&server, &old, &client).await.is_some(), is_good, "{serial}");
     }
 }
 
@@ -197,9 +197,9 @@ async fn a_list_of_a_key_that_left_the_bundle_does_no_harm_beside_a_sound_one() 
     let pki = Pki::new();
     let stale = left.crl("left.pem", &List::of(&[2]).since(2021));
     let sound = pki.crl("sound.pem", &List::of(&[1]));
-    let door = open(door_tls(&pki, vec![stale.clone(), sound.clone()])).await;
-    assert_eq!(enter(&door, &pki, &pki.issue_numbered("one", 1)).await, None);
-    assert!(enter(&door, &pki, &pki.issue_numbered("two", 2)).await.is_some());
+    let server = open(listener_tls(&pki, vec![stale.clone(), sound.clone()])).await;
+    assert_eq!(enter(&server, &pki, &pki.issue_numbered("one", 1)).await, None);
+    assert!(enter(&server, &pki, &pki.issue_numbered("two", 2)).await.is_some());
 
     // A damaged list of the CA itself must not be skipped: the older one would admit the clients that it revokes.
     let newest = pki.crl_pem(&List::of(&[1, 2]).since(2021));
@@ -209,7 +209,7 @@ async fn a_list_of_a_key_that_left_the_bundle_does_no_harm_beside_a_sound_one() 
     let text = format!("-----BEGIN X509 CRL-----\n{}\n-----END X509 CRL-----\n", STANDARD.encode(der));
     std::fs::write(&damaged, text).unwrap();
     for crls in [vec![stale], vec![sound, damaged]] {
-        let error = ReloadableTls::load(door_tls(&pki, crls), ALPN_API).unwrap_err().to_string();
+        let error = ReloadableTls::load(listener_tls(&pki, crls), ALPN_API).unwrap_err().to_string();
         assert!(error.contains("the signature is not that of CN=test ca"), "{error}");
     }
 }
@@ -231,7 +231,7 @@ async fn a_pin_is_judged_by_the_newest_list() {
     let older = elsewhere.crl("older.pem", &List::of(&[1]));
     let trust = ClientTrust::Both { ca: pki.ca_file.clone(), known_clients };
     let crls = vec![newer, older, pki.crl("crl.pem", &List::of(&[]))];
-    let door = open(ListenerTls { trust, ..door_tls(&pki, crls) }).await;
-    assert!(enter(&door, &pki, &one).await.is_some(), "only the older list names it");
-    assert_eq!(enter(&door, &pki, &two).await, None, "the newer list names it");
+    let server = open(ListenerTls { trust, ..listener_tls(&pki, crls) }).await;
+    assert!(enter(&server, &pki, &one).await.is_some(), "only the older list names it");
+    assert_eq!(enter(&server, &pki, &two).await, None, "the newer list names it");
 }

@@ -69,9 +69,9 @@ async fn known_clients_need_no_ca_and_nobody_else_gets_in() {
         let told = told.clone();
         Arc::new(move |refusal| told.lock().unwrap().push(format!("{} {:?}", refusal.reason, refusal.certificate)))
     };
-    let door = open_built(config("known", Some(tls)), |door| door.on_refusal(listener), echo).await;
+    let server = open_built(config("known", Some(tls)), |server| server.on_refusal(listener), echo).await;
     for only in [&TLS12, &TLS13] {
-        let (answer, ..) = visit(door.addr, pki.raw_client(Some(&pinned), &[only])).await.unwrap();
+        let (answer, ..) = visit(server.addr, pki.raw_client(Some(&pinned), &[only])).await.unwrap();
         assert!(answer.contains("peer: teku 1\r\n"), "{answer}");
         for (identity, reason) in [
             (Some(&expired), "expired"),
@@ -82,7 +82,7 @@ async fn known_clients_need_no_ca_and_nobody_else_gets_in() {
             (Some(&pki.issue("of-the-ca")), "CN=of-the-ca"),
             (None, "no client certificate"),
         ] {
-            visit(door.addr, pki.raw_client(identity, &[only])).await.expect_err(reason);
+            visit(server.addr, pki.raw_client(identity, &[only])).await.expect_err(reason);
             until("the refusal", || !told.lock().unwrap().is_empty()).await;
             let said = told.lock().unwrap().pop().unwrap();
             assert!(said.contains(reason), "{reason:?} is missing in {said}");
@@ -102,23 +102,23 @@ async fn both_kinds_of_trust_and_a_revocation_that_outweighs_a_pin() {
         tls.crls = vec![crl];
     })
     .unwrap();
-    let door = open(config("both", Some(tls.clone()))).await;
+    let server = open(config("both", Some(tls.clone()))).await;
     for identity in [&pinned, &of_ca] {
-        visit(door.addr, pki.raw_client(Some(identity), &[&TLS13])).await.unwrap();
+        visit(server.addr, pki.raw_client(Some(identity), &[&TLS13])).await.unwrap();
     }
-    visit(door.addr, pki.raw_client(Some(&revoked), &[&TLS13])).await.expect_err("revoked");
+    visit(server.addr, pki.raw_client(Some(&revoked), &[&TLS13])).await.expect_err("revoked");
     let foreign = Pki::named("foreign");
     let stranger = foreign.issue("stranger");
-    visit(door.addr, pki.raw_client(Some(&stranger), &[&TLS13])).await.expect_err("neither");
+    visit(server.addr, pki.raw_client(Some(&stranger), &[&TLS13])).await.expect_err("neither");
 
     let Identity { cert, key } = pinned;
     let files = ClientTls { cert, key, ca: pki.ca_file.clone() };
     let client = HttpsClient::new(client_config(&files, ALPN_API).unwrap(), 1);
-    let get = async || client.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await;
+    let get = async || client.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await;
     get().await.unwrap();
     std::fs::write(&known, "# nobody\n").unwrap();
     tls.reload().unwrap();
-    until("the connection to be cut", || door.counters.expelled.get() == 1).await;
+    until("the connection to be cut", || server.counters.expelled.get() == 1).await;
     get().await.expect_err("no longer known");
 }
 
@@ -195,14 +195,14 @@ async fn a_revoked_pin_is_refused_whatever_chain_is_sent() {
         let told = told.clone();
         Arc::new(move |refusal| told.lock().unwrap().push(refusal.reason.to_string()))
     };
-    let door = open_built(config("revoked-pin", Some(tls)), |door| door.on_refusal(listener), echo).await;
+    let server = open_built(config("revoked-pin", Some(tls)), |server| server.on_refusal(listener), echo).await;
     let cases = [
         (&of_root, Chains::of("test ca", &[])),
         (&of_issuing, Chains::of("issuing ca", std::slice::from_ref(&proper))),
     ];
     for (identity, Chains { sent }) in &cases {
         for (what, chain) in sent {
-            visit(door.addr, with_chain(&pki, identity, chain)).await.expect_err(what);
+            visit(server.addr, with_chain(&pki, identity, chain)).await.expect_err(what);
             until("the refusal", || !told.lock().unwrap().is_empty()).await;
             let said = told.lock().unwrap().pop().unwrap();
             assert!(said.contains("Revoked"), "{what}: {said}");
@@ -210,7 +210,7 @@ async fn a_revoked_pin_is_refused_whatever_chain_is_sent() {
     }
     // The same number of another CA, and the same chains.
     for (what, chain) in &cases[1].1.sent {
-        visit(door.addr, with_chain(&pki, &good, chain)).await.expect(what);
+        visit(server.addr, with_chain(&pki, &good, chain)).await.expect(what);
     }
 }
 
@@ -225,19 +225,19 @@ async fn a_reload_cuts_a_pin_that_was_revoked_whatever_chain_it_came_with() {
         tls.crls = vec![crl];
     })
     .unwrap();
-    let door = open(config("revoked-pin-later", Some(tls.clone()))).await;
+    let server = open(config("revoked-pin-later", Some(tls.clone()))).await;
     let chains = Chains::of("test ca", &[]).sent;
     let clients: Vec<_> =
         chains.iter().map(|(_, chain)| HttpsClient::new(with_chain(&pki, &pinned, chain), 1)).collect();
     for client in &clients {
-        client.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await.unwrap();
+        client.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await.unwrap();
     }
-    assert_eq!(door.counters.open(), clients.len() as u64);
+    assert_eq!(server.counters.open(), clients.len() as u64);
     pki.crl("crl.pem", &List::of(&[2]));
     tls.reload().unwrap();
-    until("all connections to be cut", || door.counters.expelled.get() == clients.len() as u64).await;
+    until("all connections to be cut", || server.counters.expelled.get() == clients.len() as u64).await;
     for (client, (what, _)) in clients.iter().zip(&chains) {
-        client.request(Method::GET, &door.url("/"), &[], Bytes::new(), LONG).await.expect_err(what);
+        client.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await.expect_err(what);
     }
 }
 
@@ -330,8 +330,8 @@ async fn identities_that_openssl_and_java_packed_are_served() {
             continue;
         }
         let tls = load(&pki, pkcs12(file.as_ref(), &password)).unwrap();
-        let door = open(config("pkcs12", Some(tls))).await;
-        visit(door.addr, pki.raw_client(Some(&pki.issue("alice")), &[&TLS13])).await.unwrap();
+        let server = open(config("pkcs12", Some(tls))).await;
+        visit(server.addr, pki.raw_client(Some(&pki.issue("alice")), &[&TLS13])).await.unwrap();
         let wrong = write(&pki, "wrong.txt", "guess\n");
         let error = load(&pki, pkcs12(file.as_ref(), &wrong)).unwrap_err().to_string();
         assert!(error.contains("wrong password") && !error.contains("guess"), "{error}");
@@ -363,7 +363,7 @@ async fn known_clients_are_read_as_people_write_them() {
     let other = format!("other {}", "00".repeat(32));
     let known = write(&pki, "known.txt", "");
     let tls = load(&pki, |tls| tls.trust = ClientTrust::KnownClients(known.clone())).unwrap();
-    let door = open(config("known-forms", Some(tls.clone()))).await;
+    let server = open(config("known-forms", Some(tls.clone()))).await;
     for text in [
         format!("Zoë's Teku #1 {digits}\r\n"),
         format!("# ours\r\"ZOË's teku #1\"\t{plain}\r"),
@@ -372,7 +372,7 @@ async fn known_clients_are_read_as_people_write_them() {
         for saved in support::encodings(&text) {
             std::fs::write(&known, saved).unwrap();
             tls.reload().unwrap();
-            visit(door.addr, pki.raw_client(Some(&client), &[&TLS13])).await.expect(&text);
+            visit(server.addr, pki.raw_client(Some(&client), &[&TLS13])).await.expect(&text);
         }
     }
 }

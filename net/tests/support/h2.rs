@@ -60,10 +60,10 @@ pub struct Hostile {
 
 impl Hostile {
     /// Connects with a valid certificate, without which no frame is read.
-    pub async fn connect(pki: &Pki, door: &Open) -> Self {
+    pub async fn connect(pki: &Pki, server: &Open) -> Self {
         let mut config = (*pki.client_tls("hostile")).clone();
         config.alpn_protocols = vec![b"h2".to_vec()];
-        let tcp = TcpStream::connect(door.addr).await.unwrap();
+        let tcp = TcpStream::connect(server.addr).await.unwrap();
         let name = ServerName::try_from("localhost").unwrap();
         let stream = TlsConnector::from(Arc::new(config)).connect(name, tcp).await.unwrap();
         let (reader, writer) = tokio::io::split(stream);
@@ -71,8 +71,8 @@ impl Hostile {
     }
 
     /// Connects and sends the preface with these settings: (identifier, value).
-    pub async fn greeted(pki: &Pki, door: &Open, settings: &[(u16, u32)]) -> Self {
-        let mut hostile = Self::connect(pki, door).await;
+    pub async fn greeted(pki: &Pki, server: &Open, settings: &[(u16, u32)]) -> Self {
+        let mut hostile = Self::connect(pki, server).await;
         let mut hello = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
         let payload = settings.iter().flat_map(|(id, value)| [&id.to_be_bytes()[..], &value.to_be_bytes()].concat());
         hello.extend(frame(SETTINGS, 0, 0, &payload.collect::<Vec<_>>()));
@@ -104,7 +104,7 @@ impl Hostile {
                 frames.push(frame);
             }
         };
-        timeout(super::PATIENCE, reading).await.expect("the door should have closed the connection");
+        timeout(super::PATIENCE, reading).await.expect("the listener should have closed the connection");
         frames
     }
 

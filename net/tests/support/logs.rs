@@ -30,18 +30,18 @@ pub fn capture() {
 }
 
 /// WARN lines of the named listener so far.
-pub fn warnings(door: &str) -> Vec<String> {
-    of_level("WARN", door)
+pub fn warnings(listener: &str) -> Vec<String> {
+    of_level("WARN", listener)
 }
 
 /// ERROR lines of the named listener so far.
-pub fn errors(door: &str) -> Vec<String> {
-    of_level("ERROR", door)
+pub fn errors(listener: &str) -> Vec<String> {
+    of_level("ERROR", listener)
 }
 
-fn of_level(level: &str, door: &str) -> Vec<String> {
+fn of_level(level: &str, listener: &str) -> Vec<String> {
     let text = LINES.lock().unwrap().clone();
-    let mark = format!("door={door} ");
+    let mark = format!("door={listener} ");
     let text = String::from_utf8(text).unwrap();
     text.lines().filter(|line| line.contains(level) && line.contains(&mark)).map(str::to_owned).collect()
 }

@@ -74,7 +74,7 @@ where
     F: Fn(Request<Incoming>) -> R + Clone + Send + 'static,
     R: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
-    open_built(config, |door| door, service).await
+    open_built(config, |server| server, service).await
 }
 
 /// Opens a listener with more than its configuration says.
@@ -88,13 +88,13 @@ where
     R: Future<Output = Response<Full<Bytes>>> + Send + 'static,
 {
     let name = config.name.clone();
-    let door = build(HttpListener::bind(config).await.unwrap());
-    let (addr, counters, shutdown) = (door.local_addr(), door.counters(), CancellationToken::new());
+    let server = build(HttpListener::bind(config).await.unwrap());
+    let (addr, counters, shutdown) = (server.local_addr(), server.counters(), CancellationToken::new());
     let service = tower::service_fn(move |request| {
         let answer = service(request);
         async move { Ok::<_, Infallible>(answer.await) }
     });
-    let served = tokio::spawn(door.serve(service, shutdown.clone()));
+    let served = tokio::spawn(server.serve(service, shutdown.clone()));
     Open { name, addr, counters, shutdown, served }
 }
 

@@ -2,7 +2,7 @@
 
 use super::readiness::Readiness;
 use crate::config::ListenerName;
-use consigner_api::describe_custody;
+use consigner_api::describe_keys;
 use consigner_keys::KeyLoader;
 use consigner_net::tls::ExpiryKind;
 use consigner_net::{ReloadableClientTls, ReloadableTls};
@@ -18,7 +18,7 @@ pub(super) fn describer(
     prefers_to_lead: bool,
 ) -> Describe {
     Arc::new(move || {
-        let keys = describe_custody(&key_loader);
+        let keys = describe_keys(&key_loader);
         Description {
             not_ready: readiness.reason().map(str::to_owned).or(keys.not_ready),
             certificate: first(&peer_tls, &listener_tls),

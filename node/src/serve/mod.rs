@@ -1,7 +1,7 @@
 //! One node: builds each part once, wires them, serves, drains.
 //!
 //! ```text
-//! sealers -> custody <- key feed <- raft/cluster <- peer listener
+//! sealers -> key loader <- updates <- raft/cluster <- peer listener
 //!               \--> keyring <- api router ---/  \---> importer, sources
 //!                                   |
 //!             readiness -> API and key manager listeners        metrics listener

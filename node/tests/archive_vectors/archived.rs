@@ -50,19 +50,19 @@ async fn connect(postgres: &Postgres, role: &str, database: &str) -> Archive {
 async fn write(archive: &mut Archive, cluster: &Cluster, rows: &[ArchiveRow]) {
     archive.check_schema().await.unwrap();
     let identity = cluster.read(|state| state.identity().cloned()).unwrap();
-    let lineage = archive.enter(&identity).await.unwrap();
-    assert_eq!(archive.head(&lineage).await.unwrap(), None);
+    let archived = archive.enter(&identity).await.unwrap();
+    assert_eq!(archive.head(&archived).await.unwrap(), None);
     let mut mark = ArchiveCursor::begin(&identity.cluster_id);
     let entries: Vec<&[ArchiveRow]> = rows.chunk_by(|left, right| left.index == right.index).collect();
     for entries in entries.chunks(AT_ONCE) {
         let (batch, before) = (entries.concat(), mark);
         batch.iter().for_each(|row| mark.add(row));
-        let written = archive.write(&lineage, &before, &batch, &mark, cluster.node_id()).await.unwrap();
+        let written = archive.write(&archived, &before, &batch, &mark, cluster.node_id()).await.unwrap();
         assert_eq!(written, batch.len() as u64);
         let advance = Command::AdvanceArchive { after: before.index, mark };
         assert_eq!(cluster.propose(vec![advance], DEADLINE).await.unwrap(), [Outcome::ArchiveAdvanced]);
     }
-    assert_eq!(archive.head(&lineage).await.unwrap(), Some(mark));
+    assert_eq!(archive.head(&archived).await.unwrap(), Some(mark));
     assert_eq!(cluster.read(|state: &State| state.archive_cursor().copied()), Some(mark));
     assert_eq!(mark.rows, rows.len() as u64);
 }
@@ -71,11 +71,11 @@ async fn write(archive: &mut Archive, cluster: &Cluster, rows: &[ArchiveRow]) {
 async fn read(archive: &mut Archive, cluster: &Cluster) -> Vec<ArchiveRow> {
     let (cluster_id, mark) =
         cluster.read(|state| (state.identity().unwrap().cluster_id, *state.archive_cursor().unwrap()));
-    let lineages = archive.clusters().await.unwrap();
-    let lineage = lineages.into_iter().find(|lineage| lineage.cluster_id == cluster_id).unwrap();
+    let clusters = archive.clusters().await.unwrap();
+    let archived = clusters.into_iter().find(|archived| archived.cluster_id == cluster_id).unwrap();
     let (mut rows, mut after): (Vec<ArchiveRow>, u64) = (Vec::new(), 0);
     loop {
-        let page = archive.rows_after(&lineage, after, mark.index, AT_ONCE).await.unwrap();
+        let page = archive.rows_after(&archived, after, mark.index, AT_ONCE).await.unwrap();
         let Some(last) = page.last() else { return rows };
         after = last.index;
         rows.extend(page);

@@ -321,7 +321,7 @@ fn learners_and_removed_nodes_neither_stand_nor_count() {
 }
 
 #[test]
-fn a_closed_gate_neither_stands_nor_agrees() {
+fn a_node_that_waits_to_rejoin_neither_stands_nor_agrees() {
     let (mut sim, leader, others) = led(3);
     sim.nodes.get_mut(&others[0]).unwrap().entry = RejoinGuard::new(false);
     sim.run(ms(100));

@@ -75,11 +75,11 @@ pub enum AcceptRestartError {
 impl RejoinGuard {
     /// Closed until it is opened, unless there is nobody to ask.
     pub fn new(is_open: bool) -> Self {
-        let gate = Self { is_open: AtomicBool::new(is_open), ..Self::default() };
+        let guard = Self { is_open: AtomicBool::new(is_open), ..Self::default() };
         let reason = "this node has started and has not asked the other members yet".to_owned();
         // The operator cannot override before the members have been asked.
-        gate.wait(reason, BTreeSet::new(), true);
-        gate
+        guard.wait(reason, BTreeSet::new(), true);
+        guard
     }
 
     /// Whether this node may vote, stand, and take appends.

@@ -141,22 +141,22 @@ fn what_was_noted_in_the_state_is_a_floor_too() {
 
 #[test]
 fn the_operator_overrides_silence_but_no_refusal() {
-    let gate = RejoinGuard::new(false);
-    assert!(!gate.is_open() && gate.waits_for().is_some());
-    gate.wait("node 3 objects".to_owned(), BTreeSet::from([2]), true);
-    assert_eq!(gate.accept(), Err(AcceptRestartError::Refused("node 3 objects".to_owned())));
-    gate.wait("nobody answers".to_owned(), BTreeSet::from([2, 3]), false);
-    assert_eq!(gate.accept(), Ok((BTreeSet::from([2, 3]), None)));
-    assert!(gate.is_open() && gate.waits_for().is_none());
-    assert_eq!(gate.accept(), Err(AcceptRestartError::NotWaiting));
+    let guard = RejoinGuard::new(false);
+    assert!(!guard.is_open() && guard.waits_for().is_some());
+    guard.wait("node 3 objects".to_owned(), BTreeSet::from([2]), true);
+    assert_eq!(guard.accept(), Err(AcceptRestartError::Refused("node 3 objects".to_owned())));
+    guard.wait("nobody answers".to_owned(), BTreeSet::from([2, 3]), false);
+    assert_eq!(guard.accept(), Ok((BTreeSet::from([2, 3]), None)));
+    assert!(guard.is_open() && guard.waits_for().is_none());
+    assert_eq!(guard.accept(), Err(AcceptRestartError::NotWaiting));
 }
 
 #[test]
-fn a_gate_that_was_shut_for_good_never_opens() {
-    let gate = RejoinGuard::new(true);
-    gate.expel("the disk went back");
-    gate.open(None);
-    assert!(!gate.is_open() && gate.is_expelled());
-    assert_eq!(gate.waits_for().as_deref(), Some("the disk went back"));
-    assert_eq!(gate.accept(), Err(AcceptRestartError::Refused("the disk went back".to_owned())));
+fn a_guard_that_was_shut_for_good_never_opens() {
+    let guard = RejoinGuard::new(true);
+    guard.expel("the disk went back");
+    guard.open(None);
+    assert!(!guard.is_open() && guard.is_expelled());
+    assert_eq!(guard.waits_for().as_deref(), Some("the disk went back"));
+    assert_eq!(guard.accept(), Err(AcceptRestartError::Refused("the disk went back".to_owned())));
 }

@@ -175,7 +175,7 @@ async fn an_admission_counts_for_the_version_it_was_given_under() {
     };
     let cluster = lab.cluster(lab.follower().await);
     assert!(answered(cluster, &attestation(0, 1, 1), &only_first).await.is_ok());
-    assert!(asked.swap(0, Ordering::Relaxed) >= 2, "at the door, and with the version of the record");
+    assert!(asked.swap(0, Ordering::Relaxed) >= 2, "on arrival, and with the version of the record");
     lab.cluster(1).propose(vec![Command::RenewPolicy], DEADLINE).await.unwrap();
     // This node may not know of it yet: the record is stale then, and the admission is asked again.
     let answer = answered(cluster, &attestation(0, 2, 1), &only_first).await;

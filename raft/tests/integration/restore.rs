@@ -175,8 +175,8 @@ async fn serve(lab: &Lab, service: PeerService, addr: &str) {
         tls: Some(ReloadableTls::load(ServerTls { cert, key, client_ca: ca }, ALPN_PEER).unwrap()),
         limits: ListenerLimits::peer(),
     };
-    let door = HttpListener::bind(config).await.unwrap();
-    tokio::spawn(door.serve(service, Default::default()));
+    let listener = HttpListener::bind(config).await.unwrap();
+    tokio::spawn(listener.serve(service, Default::default()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -441,7 +441,7 @@ async fn a_learners_disk_that_went_back_is_noticed_and_the_leader_lives() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_member_that_was_replaced_comes_back_to_closed_doors() {
+async fn a_member_that_was_replaced_comes_back_and_is_refused() {
     let mut lab = Lab::steady(3, 1_000).await;
     let (leader, replaced) = (lab.leader().await, lab.follower().await);
     sign_targets(&lab, leader, 1..=3).await;

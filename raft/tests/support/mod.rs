@@ -62,7 +62,7 @@ pub struct Lab {
 pub struct Node {
     pub cluster: Cluster,
     stop: CancellationToken,
-    door: JoinHandle<usize>,
+    listener: JoinHandle<usize>,
     pub fatal: Arc<Mutex<Vec<String>>>,
     pub mirror: Arc<Mirror>,
     pub rights: Arc<Rights>,
@@ -77,8 +77,8 @@ impl Node {
     pub async fn stop(self) {
         self.stop.cancel();
         // Deafened before, it has ended already.
-        if !self.door.is_finished() {
-            self.door.await.unwrap();
+        if !self.listener.is_finished() {
+            self.listener.await.unwrap();
         }
         self.cluster.shutdown(Duration::from_millis(1)).await;
     }
@@ -199,7 +199,7 @@ impl Lab {
             on_fatal: Arc::new(move |reason| noted.lock().unwrap().push(reason.to_owned())),
         };
         let (cluster, service) = Cluster::open(options).await?;
-        let behind = self.roads.get(&id).filter(|_| member == self.members[&id]).map(|(_, door)| *door);
+        let behind = self.roads.get(&id).filter(|_| member == self.members[&id]).map(|(_, listener)| *listener);
         let addr = behind.unwrap_or_else(|| member.peer_addr.parse().unwrap());
         let server = ReloadableTls::load(ServerTls { cert, key, client_ca: ca }, ALPN_PEER).unwrap();
         let config = ListenerOptions {
@@ -209,10 +209,10 @@ impl Lab {
             limits: ListenerLimits { drain_timeout: Duration::from_millis(10), ..ListenerLimits::peer() },
         };
         let stop = CancellationToken::new();
-        let door = HttpListener::bind(config).await.unwrap();
-        let service = service.with_tunnel_acceptor(door.tunnel_acceptor());
-        let door = tokio::spawn(door.serve(service, stop.clone()));
-        Ok(Node { cluster, stop, door, fatal, mirror, rights })
+        let listener = HttpListener::bind(config).await.unwrap();
+        let service = service.with_tunnel_acceptor(listener.tunnel_acceptor());
+        let listener = tokio::spawn(listener.serve(service, stop.clone()));
+        Ok(Node { cluster, stop, listener, fatal, mirror, rights })
     }
 
     /// Puts a road before each node that has none, before it starts.
@@ -221,9 +221,9 @@ impl Lab {
             if self.roads.contains_key(id) {
                 continue;
             }
-            let door = format!("127.0.0.1:{}", free_port()).parse().unwrap();
-            let road = Road::open(member.peer_addr.parse().unwrap(), door).await;
-            self.roads.insert(*id, (road, door));
+            let listener = format!("127.0.0.1:{}", free_port()).parse().unwrap();
+            let road = Road::open(member.peer_addr.parse().unwrap(), listener).await;
+            self.roads.insert(*id, (road, listener));
         }
     }
 
@@ -280,7 +280,7 @@ impl Lab {
     pub async fn deafen(&mut self, id: u64) {
         let node = self.nodes.get_mut(&id).unwrap();
         node.stop.cancel();
-        (&mut node.door).await.unwrap();
+        (&mut node.listener).await.unwrap();
     }
 
     /// Starts all nodes, makes the cluster, imports [`KEY`].

@@ -19,15 +19,15 @@ pub struct Road {
 }
 
 impl Road {
-    /// Accepts at `outside` what is meant for `door`.
-    pub async fn open(outside: SocketAddr, door: SocketAddr) -> Self {
+    /// Accepts at `outside` what is meant for `target`.
+    pub async fn open(outside: SocketAddr, target: SocketAddr) -> Self {
         let listener = TcpListener::bind(outside).await.unwrap();
         let road =
             Self { delay_ms: Arc::default(), bytes_per_ms: Arc::default(), closed: Arc::new(watch::channel(false).0) };
         let served = road.clone();
         tokio::spawn(async move {
             while let Ok((caller, _)) = listener.accept().await {
-                tokio::spawn(served.clone().carry(caller, door));
+                tokio::spawn(served.clone().carry(caller, target));
             }
         });
         road
@@ -48,19 +48,19 @@ impl Road {
         self.closed.send_replace(is_closed);
     }
 
-    async fn carry(self, caller: TcpStream, door: SocketAddr) {
+    async fn carry(self, caller: TcpStream, target: SocketAddr) {
         let mut closed = self.closed.subscribe();
         if *closed.borrow_and_update() {
             return;
         }
-        let Ok(inside) = TcpStream::connect(door).await else { return };
+        let Ok(inside) = TcpStream::connect(target).await else { return };
         caller.set_nodelay(true).unwrap();
         inside.set_nodelay(true).unwrap();
         let (from_caller, to_caller) = caller.into_split();
-        let (from_door, to_door) = inside.into_split();
+        let (from_target, to_target) = inside.into_split();
         tokio::select! {
-            () = self.clone().one_way(from_caller, to_door) => {}
-            () = self.one_way(from_door, to_caller) => {}
+            () = self.clone().one_way(from_caller, to_target) => {}
+            () = self.one_way(from_target, to_caller) => {}
             _ = closed.changed() => {}
         }
     }

@@ -97,7 +97,7 @@ fn older_rules_know_no_mark() {
 }
 
 #[test]
-fn a_restored_cluster_is_another_lineage_and_has_archived_nothing() {
+fn a_restored_cluster_is_a_new_one_and_has_archived_nothing() {
     let mut state = archiving();
     advance(&mut state, 0, mark(4, 7));
     let identity =

@@ -11,7 +11,7 @@ use super::format::{BLOCK_HEADER, BLOCK_PLAIN_MAX, BlockHeader, Extent, Header};
 use super::*;
 use crate::disk::{self, Disk, SimDisk};
 
-const LINEAGE: ClusterId = ClusterId([9; 16]);
+const CLUSTER_ID: ClusterId = ClusterId([9; 16]);
 const DIR: &str = "/archive";
 
 fn row(index: u64) -> Vec<u8> {
@@ -25,22 +25,22 @@ fn sim() -> SimDisk {
 }
 
 fn write(sim: &SimDisk, cursor: ArchiveCursor, after: u64, upto: u64) -> ArchiveCursor {
-    let mut writer = SegmentWriter::begin(sim, Path::new(DIR), LINEAGE, cursor, after).unwrap();
+    let mut writer = SegmentWriter::begin(sim, Path::new(DIR), CLUSTER_ID, cursor, after).unwrap();
     for index in after + 1..=upto {
         writer.add(index, &row(index)).unwrap();
     }
     let name = writer.finish(upto).unwrap();
-    Segment::open(sim, Path::new(DIR), &name, &LINEAGE).unwrap().info.end
+    Segment::open(sim, Path::new(DIR), &name, &CLUSTER_ID).unwrap().info.end
 }
 
 fn reader(sim: &SimDisk) -> SegmentReader {
-    SegmentReader::open_on(Arc::new(sim.clone()), Path::new(DIR), &LINEAGE).unwrap()
+    SegmentReader::open_on(Arc::new(sim.clone()), Path::new(DIR), &CLUSTER_ID).unwrap()
 }
 
 #[test]
 fn rows_are_read_from_outside_and_damage_is_reported() {
     let sim = sim();
-    let mut cursor = ArchiveCursor::begin(&LINEAGE);
+    let mut cursor = ArchiveCursor::begin(&CLUSTER_ID);
     for (after, upto) in [(0, 10), (10, 20), (25, 30)] {
         cursor = write(&sim, cursor, after, upto);
     }
@@ -50,7 +50,7 @@ fn rows_are_read_from_outside_and_damage_is_reported() {
     assert_eq!(reader(&sim).holes().as_slice(), [(20, 25)]);
     assert_eq!(reader(&sim).entries(), 25);
     let mut seen = Vec::new();
-    let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |done, total| seen.push((done, total))).unwrap();
+    let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |done, total| seen.push((done, total))).unwrap();
     assert_eq!((report.mark, report.holes.as_slice(), report.damaged.len()), (cursor, &[(20, 25)][..], 0));
     assert!(seen.last().is_some_and(|(done, total)| done <= total && *done > 0));
 
@@ -67,12 +67,12 @@ fn rows_are_read_from_outside_and_damage_is_reported() {
 #[test]
 fn files_that_contradict_each_other_are_named() {
     let sim = sim();
-    let begin = ArchiveCursor::begin(&LINEAGE);
+    let begin = ArchiveCursor::begin(&CLUSTER_ID);
     write(&sim, begin, 0, 10);
-    let mut writer = SegmentWriter::begin(&sim, Path::new(DIR), LINEAGE, begin, 5).unwrap();
+    let mut writer = SegmentWriter::begin(&sim, Path::new(DIR), CLUSTER_ID, begin, 5).unwrap();
     writer.add(8, &row(80)).unwrap();
     writer.finish(12).unwrap();
-    let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |_, _| {}).unwrap();
+    let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |_, _| {}).unwrap();
     assert!(report.damaged.iter().any(|fault| fault.why.contains("log index 8")), "{report:?}");
     let error = reader(&sim).find_map(Result::err);
     assert!(matches!(error, Some(SegmentError::Conflict(8))), "{error:?}");
@@ -82,17 +82,17 @@ fn files_that_contradict_each_other_are_named() {
 #[test]
 fn a_file_that_does_not_continue_the_one_before_is_named() {
     let sim = sim();
-    write(&sim, ArchiveCursor::begin(&LINEAGE), 0, 10);
-    let other = ArchiveCursor { index: 10, ..ArchiveCursor::begin(&LINEAGE) };
+    write(&sim, ArchiveCursor::begin(&CLUSTER_ID), 0, 10);
+    let other = ArchiveCursor { index: 10, ..ArchiveCursor::begin(&CLUSTER_ID) };
     write(&sim, other, 10, 20);
-    let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |_, _| {}).unwrap();
+    let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |_, _| {}).unwrap();
     assert!(report.damaged.iter().any(|fault| fault.why.contains("does not continue")), "{report:?}");
 }
 
 #[test]
 fn a_segment_that_goes_away_while_it_is_read_is_passed_over() {
     let sim = sim();
-    let mut cursor = ArchiveCursor::begin(&LINEAGE);
+    let mut cursor = ArchiveCursor::begin(&CLUSTER_ID);
     for (after, upto) in [(0, 10), (10, 20), (20, 30)] {
         cursor = write(&sim, cursor, after, upto);
     }
@@ -104,7 +104,7 @@ fn a_segment_that_goes_away_while_it_is_read_is_passed_over() {
 
 #[test]
 fn a_bomb_is_not_unpacked() {
-    let header = Header { cluster_id: LINEAGE, before: ArchiveCursor::begin(&LINEAGE), gap_from: 0 };
+    let header = Header { cluster_id: CLUSTER_ID, before: ArchiveCursor::begin(&CLUSTER_ID), gap_from: 0 };
     let content = zstd::bulk::compress(&vec![0; 64 * 1024 * 1024], 3).unwrap();
     let extent = Extent { first: 1, last: 1, entries: 1 };
     let block = |plain| BlockHeader { compressed: content.len(), plain, extent, number: 0 };
@@ -121,7 +121,7 @@ fn a_bomb_is_not_unpacked() {
 #[test]
 fn no_changed_byte_goes_unnoticed() {
     let sim = sim();
-    write(&sim, ArchiveCursor::begin(&LINEAGE), 0, 3);
+    write(&sim, ArchiveCursor::begin(&CLUSTER_ID), 0, 3);
     let path = Path::new(DIR).join("00000000000000000000-00000000000000000003.seg");
     let good = disk::read_file(&sim, &path).unwrap();
     for at in 0..good.len() {
@@ -130,7 +130,7 @@ fn no_changed_byte_goes_unnoticed() {
             bytes[at] ^= 0x20;
         })
         .unwrap();
-        let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |_, _| {}).unwrap();
+        let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |_, _| {}).unwrap();
         assert!(!report.damaged.is_empty(), "byte {at} of {}", good.len());
         let rows = reader(&sim).filter_map(Result::ok);
         assert!({ rows }.all(|(index, found)| found == row(index)), "byte {at}");
@@ -144,8 +144,8 @@ fn format_1_is_pinned() {
     let pinned = hex::decode(PINNED.concat()).unwrap();
     // The current writer produces the same bytes, except for differences between zstd versions.
     let again = sim();
-    let cursor = ArchiveCursor { index: 5, rows: 4, ..ArchiveCursor::begin(&LINEAGE) };
-    let mut writer = SegmentWriter::begin(&again, Path::new(DIR), LINEAGE, cursor, 5).unwrap();
+    let cursor = ArchiveCursor { index: 5, rows: 4, ..ArchiveCursor::begin(&CLUSTER_ID) };
+    let mut writer = SegmentWriter::begin(&again, Path::new(DIR), CLUSTER_ID, cursor, 5).unwrap();
     writer.add(7, &row(7)).unwrap();
     writer.add(8, &row(8)).unwrap();
     writer.finish(9).unwrap();
@@ -162,7 +162,7 @@ fn format_1_is_pinned() {
     disk::write_file_durably(&sim, &path, &pinned).unwrap();
     let rows: Vec<Row> = reader(&sim).map(Result::unwrap).collect();
     assert_eq!(rows, [(7, row(7)), (8, row(8))]);
-    let report = verify_on(&sim, Path::new(DIR), &LINEAGE, &mut |_, _| {}).unwrap();
+    let report = verify_on(&sim, Path::new(DIR), &CLUSTER_ID, &mut |_, _| {}).unwrap();
     assert_eq!((report.damaged.len(), report.holes.as_slice(), report.mark.index), (0, &[(0, 5)][..], 9), "{report:?}");
 }
 

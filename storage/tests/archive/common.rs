@@ -1,4 +1,4 @@
-//! A server, two doors to it, and rows to write.
+//! A server, two routes to it, and rows to write.
 
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_rules::command::{ClusterIdentity, HistoryImport, ImportedAttestation, ImportedBlock};
@@ -23,7 +23,7 @@ pub struct Servers {
 
 /// How the writer comes to the database.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Door {
+pub enum Route {
     Direct,
     Pooler,
 }
@@ -36,8 +36,8 @@ impl Servers {
         Some(Self { pooler, postgres })
     }
 
-    pub fn doors(&self) -> Vec<Door> {
-        if self.pooler.is_some() { vec![Door::Direct, Door::Pooler] } else { vec![Door::Direct] }
+    pub fn routes(&self) -> Vec<Route> {
+        if self.pooler.is_some() { vec![Route::Direct, Route::Pooler] } else { vec![Route::Direct] }
     }
 
     /// A database as an operator leaves it: roles, tables, rights.
@@ -54,23 +54,23 @@ impl Servers {
         archive_db(&self.postgres, role, database, DEADLINE)
     }
 
-    /// The writer's, through this door.
-    pub fn writer(&self, door: Door, database: &str) -> ArchiveDb {
+    /// The writer's, through this route.
+    pub fn writer(&self, route: Route, database: &str) -> ArchiveDb {
         let direct = self.db(WRITER, database);
-        match (door, &self.pooler) {
-            (Door::Pooler, Some(pooler)) => {
+        match (route, &self.pooler) {
+            (Route::Pooler, Some(pooler)) => {
                 ArchiveDb { url: pooler.url(database), channel_binding: ChannelBinding::Prefer, ..direct }
             }
-            (Door::Direct | Door::Pooler, _) => direct,
+            (Route::Direct | Route::Pooler, _) => direct,
         }
     }
 
     /// A writer that has entered.
-    pub async fn entered(&self, door: Door, database: &str) -> (Archive, ArchivedCluster) {
-        let mut archive = self.writer(door, database).connect().await.unwrap();
+    pub async fn entered(&self, route: Route, database: &str) -> (Archive, ArchivedCluster) {
+        let mut archive = self.writer(route, database).connect().await.unwrap();
         archive.check_schema().await.unwrap();
-        let lineage = archive.enter(&identity(1)).await.unwrap();
-        (archive, lineage)
+        let cluster = archive.enter(&identity(1)).await.unwrap();
+        (archive, cluster)
     }
 
     pub fn count(&self, database: &str, table: &str) -> u64 {

@@ -3,7 +3,7 @@
 use consigner_storage::archive::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
 use std::time::Duration;
 
-use crate::common::{Door, Servers, told};
+use crate::common::{Route, Servers, told};
 use crate::support::postgres::{READER, START, ServerCertificate, WRITER, wait_for};
 
 fn tls(servers: &Servers, ca: &str, certificate: Option<&str>) -> ServerProof {
@@ -32,8 +32,8 @@ async fn who_is_not_right_gets_the_reason() {
     postgres.issue_foreign("foreign", WRITER);
     postgres.issue_expired("expired", WRITER);
     // Written by `issue_foreign`: a CA that issued nothing here.
-    for door in servers.doors() {
-        let right = || servers.writer(door, "roles");
+    for route in servers.routes() {
+        let right = || servers.writer(route, "roles");
         let with =
             |ca: &str, certificate: Option<&str>| ArchiveDb { server: tls(&servers, ca, certificate), ..right() };
         let fresh = right().connect().await.unwrap().check_schema().await.unwrap_err();
@@ -56,7 +56,7 @@ async fn who_is_not_right_gets_the_reason() {
 
 async fn direct(servers: &Servers) {
     let postgres = &servers.postgres;
-    let right = || servers.writer(Door::Direct, "roles");
+    let right = || servers.writer(Route::Direct, "roles");
     let mallory = ArchiveDb { server: tls(servers, "ca.pem", Some("other")), ..right() };
     refused("a certificate of another name", mallory, "auth", "client certificate").await;
     let url = right().url.replace("localhost", "127.0.0.2");
@@ -99,7 +99,7 @@ async fn direct(servers: &Servers) {
 /// What everybody on the machine could read is no secret.
 async fn loose(servers: &Servers) {
     use std::os::unix::fs::PermissionsExt as _;
-    let right = || servers.writer(Door::Direct, "roles");
+    let right = || servers.writer(Route::Direct, "roles");
     for (file, class) in [("password", "auth"), ("archive_writer-key.pem", "tls")] {
         let file = servers.postgres.path(file);
         std::fs::set_permissions(&file, std::fs::Permissions::from_mode(0o644)).unwrap();
@@ -115,7 +115,7 @@ async fn a_channel_is_bound_where_it_can_be_and_a_silent_server_costs_the_deadli
     let Some(servers) = Servers::start(dir.path()) else { return };
     servers.db(READER, "roles").connect().await.unwrap();
     if servers.pooler.is_some() {
-        let strict = servers.writer(Door::Pooler, "roles");
+        let strict = servers.writer(Route::Pooler, "roles");
         let strict = ArchiveDb { channel_binding: ChannelBinding::Require, ..strict };
         refused("the pooler has no channel binding", strict, "auth", "PgBouncer").await;
     }
@@ -123,7 +123,7 @@ async fn a_channel_is_bound_where_it_can_be_and_a_silent_server_costs_the_deadli
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("postgres://{WRITER}@localhost:{}/roles", silent.local_addr().unwrap().port());
     let deadline = Duration::from_millis(200);
-    let db = ArchiveDb { url, deadline, ..servers.writer(Door::Direct, "roles") };
+    let db = ArchiveDb { url, deadline, ..servers.writer(Route::Direct, "roles") };
     refused("a silent server", db, "deadline", "200 ms").await;
     several_servers(&servers, silent.local_addr().unwrap().port()).await;
 }
@@ -135,7 +135,7 @@ async fn several_servers(servers: &Servers, silent: u16) {
     let db = |ports: &[u16], query: &str, seconds| {
         let hosts: Vec<String> = ports.iter().map(|port| format!("127.0.0.1:{port}")).collect();
         let url = format!("postgres://{WRITER}@{}/roles{query}", hosts.join(","));
-        ArchiveDb { url, deadline: Duration::from_secs(seconds), ..servers.writer(Door::Direct, "roles") }
+        ArchiveDb { url, deadline: Duration::from_secs(seconds), ..servers.writer(Route::Direct, "roles") }
     };
     let all = [silent, standby.port, primary.port];
     let mut archive = db(&all, "", 12).connect_to_primary().await.unwrap();

@@ -2,7 +2,7 @@
 
 use consigner_storage::archive::ArchiveDb;
 
-use crate::common::{Door, Servers, batch, begin, one_of_each};
+use crate::common::{Route, Servers, batch, begin, one_of_each};
 use crate::support::postgres::{Postgres, READER, WRITER};
 
 const PARENTS: [&str; 7] = [
@@ -26,9 +26,9 @@ async fn the_writer_only_adds_and_the_reader_only_looks() {
     let Some(servers) = Servers::start(dir.path()) else { return };
     let database = servers.migrated("archive").await;
     let postgres = &servers.postgres;
-    let (mut archive, lineage) = servers.entered(Door::Direct, database).await;
+    let (mut archive, cluster) = servers.entered(Route::Direct, database).await;
     let (rows, after) = batch(&begin(), 1, vec![one_of_each()]);
-    archive.write(&lineage, &begin(), &rows, &after, 1).await.unwrap();
+    archive.write(&cluster, &begin(), &rows, &after, 1).await.unwrap();
 
     let others = ["clusters", "validators", "batches", "gaps", "baselines"];
     let partitions: Vec<String> = PARENTS.iter().map(|table| format!("{table}_p0")).collect();
@@ -77,10 +77,10 @@ async fn reader(
     let db: ArchiveDb = servers.db(READER, database);
     let mut archive = db.connect().await.unwrap();
     archive.check_schema().await.unwrap();
-    let lineages = archive.clusters().await.unwrap();
-    assert_eq!(archive.head(&lineages[0]).await.unwrap(), Some(*after));
+    let clusters = archive.clusters().await.unwrap();
+    assert_eq!(archive.head(&clusters[0]).await.unwrap(), Some(*after));
     servers.postgres.sql(database, "DELETE FROM consigner.batches");
-    let refused = archive.write(&lineages[0], &begin(), rows, after, 1).await.unwrap_err();
+    let refused = archive.write(&clusters[0], &begin(), rows, after, 1).await.unwrap_err();
     assert_eq!(refused.class(), "auth", "{refused}");
     assert!(refused.to_string().contains("archive migrate"), "{refused}");
 }

@@ -4,7 +4,7 @@ use consigner_rules::Change;
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow, archive_rows};
 use consigner_storage::archive::migrate;
 
-use crate::common::{Door, Servers, begin, identity, key, vote};
+use crate::common::{Route, Servers, begin, identity, key, vote};
 use crate::life::write;
 use crate::support::postgres::{OWNER, READER};
 
@@ -20,7 +20,7 @@ async fn deleted_keys_and_those_of_another_cluster_are_named() {
     let dir = tempfile::tempdir().unwrap();
     let Some(servers) = Servers::start(dir.path()) else { return };
     servers.migrated(DATABASE).await;
-    let (mut writer, first) = servers.entered(Door::Pooler, DATABASE).await;
+    let (mut writer, first) = servers.entered(Route::Pooler, DATABASE).await;
     let mut reader = servers.db(READER, DATABASE).connect().await.unwrap();
     let stranger = identity(9).cluster_id;
     assert_eq!(reader.other_writer(&stranger, None).await.unwrap(), None, "nobody has written");

@@ -6,7 +6,7 @@ use consigner_rules::interchange::Interchange;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root, Violation};
 use consigner_storage::archive::{Archive, ArchivedCluster};
 
-use crate::common::{Door, Servers, begin, key};
+use crate::common::{Route, Servers, begin, key};
 
 /// Entries of the fixture; the first ones cover every table.
 pub const ENTRIES: u64 = 1_500;
@@ -85,7 +85,7 @@ pub fn floor() -> Floor {
 /// Writes whole entries up to `upto` in batches of about the given size; returns the cursor after them.
 pub async fn write(
     archive: &mut Archive,
-    lineage: &ArchivedCluster,
+    cluster: &ArchivedCluster,
     before: ArchiveCursor,
     rows: &[ArchiveRow],
     upto: u64,
@@ -100,7 +100,7 @@ pub async fn write(
             after.add(row);
         }
         after.pass(if more.is_empty() { upto } else { last });
-        archive.write(lineage, &before, batch, &after, 3).await.unwrap();
+        archive.write(cluster, &before, batch, &after, 3).await.unwrap();
         (before, rest) = (after, more);
     }
     before
@@ -112,10 +112,10 @@ pub async fn archived(
     database: &'static str,
 ) -> (Archive, ArchivedCluster, Vec<ArchiveRow>, ArchiveCursor) {
     servers.migrated(database).await;
-    let (mut archive, lineage) = servers.entered(Door::Pooler, database).await;
+    let (mut archive, cluster) = servers.entered(Route::Pooler, database).await;
     let rows = life(ENTRIES);
-    let mark = write(&mut archive, &lineage, begin(), &rows, ENTRIES + 5, 400).await;
-    (archive, lineage, rows, mark)
+    let mark = write(&mut archive, &cluster, begin(), &rows, ENTRIES + 5, 400).await;
+    (archive, cluster, rows, mark)
 }
 
 /// The maxima of these rows and histories, as the rules compute them.

@@ -2,7 +2,7 @@
 
 use consigner_storage::archive::{ErrorKind, Roles, migrate};
 
-use crate::common::{Door, Servers, identity, roles};
+use crate::common::{Route, Servers, identity, roles};
 use crate::support::postgres::{OWNER, READER, WRITER};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -51,7 +51,7 @@ async fn a_migration_says_what_it_would_do_and_does_it_once() {
     let once = |what: &str| postgres.sql(database, &format!("SELECT {what}")).trim().to_owned();
     assert_eq!(once(&format!("has_schema_privilege('{READER}', 'consigner', 'CREATE')")), "f");
     assert_eq!(again.roles, [(READER.to_owned(), false), (WRITER.to_owned(), true)]);
-    let (mut writer, _) = servers.entered(Door::Direct, database).await;
+    let (mut writer, _) = servers.entered(Route::Direct, database).await;
     migrate::apply(&mut owner, &Roles { writer: None, reader: Some(WRITER.to_owned()) }).await.unwrap();
     let rights = format!("SELECT has_table_privilege('{WRITER}', 'consigner.batches', 'INSERT')");
     assert_eq!(postgres.sql(database, &rights).trim(), "f");
@@ -86,14 +86,14 @@ async fn versions(servers: &Servers, database: &str, archive: &mut consigner_sto
 async fn another_cluster_comes_in_only_by_an_operators_word() {
     let dir = tempfile::tempdir().unwrap();
     let Some(servers) = Servers::start(dir.path()) else { return };
-    for (door, database) in servers.doors().into_iter().zip(["direct", "pooled"]) {
+    for (route, database) in servers.routes().into_iter().zip(["direct", "pooled"]) {
         servers.migrated(database).await;
         let mut owner = servers.db(OWNER, database).connect().await.unwrap();
         let empty = migrate::adopt(&mut owner, &identity(2).cluster_id).await.unwrap_err();
         assert!(empty.message.starts_with("nothing to adopt"), "{empty}");
         // Two at once into an empty archive: one is the first.
-        let mut one = servers.writer(door, database).connect().await.unwrap();
-        let mut two = servers.writer(door, database).connect().await.unwrap();
+        let mut one = servers.writer(route, database).connect().await.unwrap();
+        let mut two = servers.writer(route, database).connect().await.unwrap();
         let (own, foreign) = (identity(1), identity(2));
         let (left, right) = tokio::join!(one.enter(&own), two.enter(&foreign));
         let (first, late, refused) = match (left, right) {

@@ -8,20 +8,20 @@ use crate::common::{Servers, batch, begin, one_of_each, vote};
 async fn the_same_rows_again_change_nothing_and_others_are_a_conflict() {
     let dir = tempfile::tempdir().unwrap();
     let Some(servers) = Servers::start(dir.path()) else { return };
-    for (door, database) in servers.doors().into_iter().zip(["direct", "pooled"]) {
+    for (route, database) in servers.routes().into_iter().zip(["direct", "pooled"]) {
         servers.migrated(database).await;
         let sql = |text: &str| servers.postgres.sql(database, text);
-        let (mut archive, lineage) = servers.entered(door, database).await;
+        let (mut archive, cluster) = servers.entered(route, database).await;
         let (rows, after) = batch(&begin(), 5, vec![one_of_each(), vec![vote(1, 2, 3)]]);
-        archive.write(&lineage, &begin(), &rows, &after, 1).await.unwrap();
+        archive.write(&cluster, &begin(), &rows, &after, 1).await.unwrap();
         // The link is lost, its rows are not.
         sql("DELETE FROM consigner.batches");
-        let written = archive.write(&lineage, &begin(), &rows, &after, 1).await.unwrap();
-        assert_eq!(written, 0, "{door:?}");
+        let written = archive.write(&cluster, &begin(), &rows, &after, 1).await.unwrap();
+        assert_eq!(written, 0, "{route:?}");
         // Some rows are lost, too.
         sql("DELETE FROM consigner.batches; DELETE FROM consigner.signed_blocks WHERE ordinal = 0");
-        let written = archive.write(&lineage, &begin(), &rows, &after, 1).await.unwrap();
-        assert_eq!(written, 1, "{door:?}");
+        let written = archive.write(&cluster, &begin(), &rows, &after, 1).await.unwrap();
+        assert_eq!(written, 1, "{route:?}");
 
         let before = everything(&servers, database);
         for (alter, repair, place) in [
@@ -39,19 +39,19 @@ async fn the_same_rows_again_change_nothing_and_others_are_a_conflict() {
         ] {
             sql("DELETE FROM consigner.batches");
             sql(alter);
-            let refused = archive.write(&lineage, &begin(), &rows, &after, 1).await.unwrap_err();
+            let refused = archive.write(&cluster, &begin(), &rows, &after, 1).await.unwrap_err();
             let at = refused.message.contains(&format!("log index {}, place {}:", place.0, place.1));
-            assert!(at && refused.class() == "conflict", "{door:?} {alter}: {refused}");
-            assert_eq!(archive.head(&lineage).await.unwrap(), None, "nothing was written");
+            assert!(at && refused.class() == "conflict", "{route:?} {alter}: {refused}");
+            assert_eq!(archive.head(&cluster).await.unwrap(), None, "nothing was written");
             let mut gap = begin();
             gap.skip(after.index);
-            let refused = archive.write_gap(&lineage, &begin(), &gap, &[], "lost", 1).await.unwrap_err();
+            let refused = archive.write_gap(&cluster, &begin(), &gap, &[], "lost", 1).await.unwrap_err();
             assert_eq!(refused.class(), "conflict", "what lies there is not lost: {refused}");
             sql(repair);
-            archive.write(&lineage, &begin(), &rows, &after, 1).await.unwrap();
+            archive.write(&cluster, &begin(), &rows, &after, 1).await.unwrap();
         }
         assert_eq!(everything(&servers, database), before);
-        renumbered(&servers, database, &mut archive, &lineage, &after).await;
+        renumbered(&servers, database, &mut archive, &cluster, &after).await;
     }
 }
 
@@ -65,7 +65,7 @@ async fn renumbered(
     servers: &Servers,
     database: &str,
     archive: &mut consigner_storage::archive::Archive,
-    lineage: &consigner_storage::archive::ArchivedCluster,
+    cluster: &consigner_storage::archive::ArchivedCluster,
     head: &ArchiveCursor,
 ) {
     servers.postgres.sql(
@@ -74,7 +74,7 @@ async fn renumbered(
          UPDATE consigner.batches SET written_at = written_at + interval '1 second'",
     );
     let (rows, after) = batch(head, head.index + 1, vec![vec![vote(1, 8, 9)]]);
-    archive.write(lineage, head, &rows, &after, 1).await.unwrap();
+    archive.write(cluster, head, &rows, &after, 1).await.unwrap();
     let own = "SELECT encode(substr(public_key, 1, 2), 'hex') FROM consigner.validators v
         JOIN consigner.signed_attestations a ON a.validator = v.id WHERE a.target_epoch = 9";
     assert_eq!(servers.postgres.sql(database, own).trim(), "0101");

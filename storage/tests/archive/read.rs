@@ -15,15 +15,15 @@ use crate::support::postgres::READER;
 async fn rows_come_back_whole_and_in_order() {
     let dir = tempfile::tempdir().unwrap();
     let Some(servers) = Servers::start(dir.path()) else { return };
-    let (_writer, lineage, rows, mark) = archived(&servers, "archive").await;
+    let (_writer, cluster, rows, mark) = archived(&servers, "archive").await;
     let mut archive = servers.db(READER, "archive").connect().await.unwrap();
-    assert_eq!(archive.clusters().await.unwrap(), std::slice::from_ref(&lineage));
-    assert_eq!(archive.head(&lineage).await.unwrap(), Some(mark));
+    assert_eq!(archive.clusters().await.unwrap(), std::slice::from_ref(&cluster));
+    assert_eq!(archive.head(&cluster).await.unwrap(), Some(mark));
     for max in [1, 7, 100_000] {
         let (mut found, mut after) = (Vec::new(), 0);
         let upto = if max == 1 { 40 } else { mark.index };
         loop {
-            let part = archive.rows_after(&lineage, after, upto, max).await.unwrap();
+            let part = archive.rows_after(&cluster, after, upto, max).await.unwrap();
             let Some(last) = part.last() else { break };
             assert!(part.len() <= max || part.iter().all(|row| row.index == last.index), "{max}");
             after = last.index;
@@ -32,20 +32,20 @@ async fn rows_come_back_whole_and_in_order() {
         let expected: Vec<ArchiveRow> = rows.iter().filter(|row| row.index <= upto).cloned().collect();
         assert_eq!(found, expected, "{max}");
     }
-    let middle = archive.rows_after(&lineage, 700, 800, 100_000).await.unwrap();
+    let middle = archive.rows_after(&cluster, 700, 800, 100_000).await.unwrap();
     assert!(!middle.is_empty() && middle.iter().all(|row| (701..=800).contains(&row.index)));
-    questions(&mut archive, &lineage, &rows).await;
+    questions(&mut archive, &cluster, &rows).await;
     // A reader cannot write; a range beyond the end returns what exists.
-    assert!(archive.rows_after(&lineage, ENTRIES, u64::MAX, 10).await.unwrap().iter().all(|row| row.index > ENTRIES));
-    let before = archive.head(&lineage).await.unwrap().unwrap();
+    assert!(archive.rows_after(&cluster, ENTRIES, u64::MAX, 10).await.unwrap().iter().all(|row| row.index > ENTRIES));
+    let before = archive.head(&cluster).await.unwrap().unwrap();
     let mut after = before;
     after.pass(before.index + 1);
-    assert_eq!(archive.write(&lineage, &before, &[], &after, 1).await.unwrap_err().class(), "auth");
+    assert_eq!(archive.write(&cluster, &before, &[], &after, 1).await.unwrap_err().class(), "auth");
 }
 
 async fn questions(
     archive: &mut consigner_storage::archive::Archive,
-    lineage: &consigner_storage::archive::ArchivedCluster,
+    cluster: &consigner_storage::archive::ArchivedCluster,
     rows: &[ArchiveRow],
 ) {
     type Matches = Box<dyn Fn(&ArchiveRow) -> bool>;
@@ -84,8 +84,8 @@ async fn questions(
     for (question, matches) in cases {
         let expected: Vec<ArchiveRow> = rows.iter().filter(|row| matches(row)).cloned().collect();
         assert!(!expected.is_empty(), "{question:?}");
-        assert_eq!(archive.show(lineage, &question).await.unwrap(), expected, "{question:?}");
-        let newest = archive.show(lineage, &RowFilter { max: 3, ..question }).await.unwrap();
+        assert_eq!(archive.show(cluster, &question).await.unwrap(), expected, "{question:?}");
+        let newest = archive.show(cluster, &RowFilter { max: 3, ..question }).await.unwrap();
         assert_eq!(newest, expected[expected.len() - 3..]);
     }
 }
@@ -100,19 +100,19 @@ async fn gaps_are_listed_and_are_no_fault() {
     let dir = tempfile::tempdir().unwrap();
     let Some(servers) = Servers::start(dir.path()) else { return };
     servers.migrated("gaps").await;
-    let (mut archive, lineage) = servers.entered(crate::common::Door::Pooler, "gaps").await;
-    let empty = verify(&mut archive, &lineage, Some(begin()), |_, _| ()).await.unwrap();
+    let (mut archive, cluster) = servers.entered(crate::common::Route::Pooler, "gaps").await;
+    let empty = verify(&mut archive, &cluster, Some(begin()), |_, _| ()).await.unwrap();
     assert!(empty.is_complete() && empty.head.is_none());
     let mut after = begin();
     after.skip(70);
-    archive.write_gap(&lineage, &begin(), &after, &[history(3), history(4)], "the disks\0 are gone", 2).await.unwrap();
-    let gaps = archive.gaps(&lineage).await.unwrap();
+    archive.write_gap(&cluster, &begin(), &after, &[history(3), history(4)], "the disks\0 are gone", 2).await.unwrap();
+    let gaps = archive.gaps(&cluster).await.unwrap();
     let [gap] = gaps.as_slice() else { panic!("{gaps:?}") };
     assert_eq!((gap.after, gap.upto, gap.node, gap.baseline), (0, 70, 2, 2));
     assert!(gap.reason.starts_with("the disks") && gap.written_at_ms > 1_600_000_000_000);
     let rows = crate::life::imports(71);
-    let mark = crate::life::write(&mut archive, &lineage, after, &rows, 90, 3).await;
-    let report = verify(&mut archive, &lineage, Some(mark), |_, _| ()).await.unwrap();
+    let mark = crate::life::write(&mut archive, &cluster, after, &rows, 90, 3).await;
+    let report = verify(&mut archive, &cluster, Some(mark), |_, _| ()).await.unwrap();
     assert!(report.is_complete(), "{:?}", report.faults);
     assert_eq!((report.head, report.gaps.as_slice()), (Some(mark), gaps.as_slice()));
     assert_eq!(report.lineage, identity(1).cluster_id);
@@ -136,10 +136,10 @@ async fn gaps_are_listed_and_are_no_fault() {
         ),
     ] {
         sql(alter);
-        let report = verify(&mut archive, &lineage, None, |_, _| ()).await.unwrap();
+        let report = verify(&mut archive, &cluster, None, |_, _| ()).await.unwrap();
         let faults: Vec<String> = report.faults.iter().map(ToString::to_string).collect();
         assert!(faults.iter().any(|fault| fault.contains(named)), "{alter}: {faults:#?}");
         sql(repair);
-        assert!(verify(&mut archive, &lineage, Some(mark), |_, _| ()).await.unwrap().is_complete(), "{repair}");
+        assert!(verify(&mut archive, &cluster, Some(mark), |_, _| ()).await.unwrap().is_complete(), "{repair}");
     }
 }

@@ -7,7 +7,7 @@ use consigner_storage::archive::project::{Projection, Table};
 use consigner_storage::archive::{Archive, ArchivedCluster, RowLocation, verify};
 use consigner_storage::records::Finding;
 
-use crate::common::{Door, Servers, begin};
+use crate::common::{Route, Servers, begin};
 use crate::life::{life, write};
 
 /// Entries: few enough for a verification per column.
@@ -19,7 +19,7 @@ const OTHERS: [&str; 3] = ["batches", "validators", "clusters"];
 struct Bench {
     servers: Servers,
     archive: Archive,
-    lineage: ArchivedCluster,
+    cluster: ArchivedCluster,
     rows: Vec<ArchiveRow>,
     mark: ArchiveCursor,
 }
@@ -27,10 +27,10 @@ struct Bench {
 impl Bench {
     async fn new(servers: Servers) -> Self {
         servers.migrated(DATABASE).await;
-        let (mut archive, lineage) = servers.entered(Door::Direct, DATABASE).await;
+        let (mut archive, cluster) = servers.entered(Route::Direct, DATABASE).await;
         let rows = life(ENTRIES);
-        let mark = write(&mut archive, &lineage, begin(), &rows, ENTRIES, 40).await;
-        let own = Self { servers, archive, lineage, rows, mark };
+        let mark = write(&mut archive, &cluster, begin(), &rows, ENTRIES, 40).await;
+        let own = Self { servers, archive, cluster, rows, mark };
         let copies = Table::ALL.map(Table::name).into_iter().chain(OTHERS);
         let copies = copies.map(|table| format!("CREATE TABLE saved.{table} AS TABLE consigner.{table};"));
         own.sql(&format!("CREATE SCHEMA saved; {}", copies.collect::<String>()));
@@ -50,7 +50,7 @@ impl Bench {
         };
         let mend: String = tables.iter().map(mend).collect();
         self.sql(&format!("SET session_replication_role = replica; {mend} {deed}"));
-        let report = verify(&mut self.archive, &self.lineage, Some(self.mark), |_, _| ()).await.unwrap();
+        let report = verify(&mut self.archive, &self.cluster, Some(self.mark), |_, _| ()).await.unwrap();
         assert_eq!(report.is_complete(), report.faults.is_empty());
         report.faults
     }
@@ -165,16 +165,16 @@ async fn who_the_archive_is_of_is_proven_by_how_it_began() {
     let dir = tempfile::tempdir().unwrap();
     let Some(servers) = Servers::start(dir.path()) else { return };
     let mut bench = Bench::new(servers).await;
-    let ArchivedCluster { cluster_id, network, genesis_validators_root, .. } = bench.lineage.clone();
+    let ArchivedCluster { cluster_id, network, genesis_validators_root, .. } = bench.cluster.clone();
     let identity = ClusterIdentity { cluster_id, network, genesis_validators_root };
     let began: Vec<ArchiveRow> = archive_rows(ENTRIES + 1, 1, vec![Change::ClusterInitialised(identity)]).collect();
-    bench.mark = write(&mut bench.archive, &bench.lineage, bench.mark, &began, ENTRIES + 1, 40).await;
+    bench.mark = write(&mut bench.archive, &bench.cluster, bench.mark, &began, ENTRIES + 1, 40).await;
     assert!(bench.after(&[], "SELECT 1").await.is_empty());
     for column in ["cluster_id", "network", "genesis_validators_root"] {
         let kind = if column == "network" { "text" } else { "bytea" };
         bench.sql(&format!("UPDATE consigner.clusters SET {column} = {}", other(column, kind)));
         // Reloaded, as a verifier would read it.
-        bench.lineage = bench.archive.clusters().await.unwrap().remove(0);
+        bench.cluster = bench.archive.clusters().await.unwrap().remove(0);
         let faults = bench.after(&[], "SELECT 1").await;
         let named = |fault: &Finding<RowLocation>| {
             fault.to_string().contains("the row by which the cluster began says cluster")
@@ -182,7 +182,7 @@ async fn who_the_archive_is_of_is_proven_by_how_it_began() {
         assert!(faults.iter().any(named), "{column}: {faults:#?}");
         bench.after(&["clusters"], "SELECT 1").await;
     }
-    bench.lineage = bench.archive.clusters().await.unwrap().remove(0);
+    bench.cluster = bench.archive.clusters().await.unwrap().remove(0);
     assert!(bench.after(&[], "SELECT 1").await.is_empty(), "mended");
 }
 
@@ -264,7 +264,7 @@ async fn batches_ends_and_strangers_are_named() {
     }
     // Plain reading also fails on an altered row, and names it.
     bench.after(&tables, "UPDATE consigner.key_events SET content = '\\x00'").await;
-    let stumbled = bench.archive.rows_after(&bench.lineage, 0, u64::MAX, 10_000).await.unwrap_err();
+    let stumbled = bench.archive.rows_after(&bench.cluster, 0, u64::MAX, 10_000).await.unwrap_err();
     assert!(stumbled.to_string().contains("key_events, log index"), "{stumbled}");
     assert!(bench.after(&tables, "SELECT 1").await.is_empty(), "mended");
 }

@@ -6,7 +6,7 @@ use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ArchivedClust
 use std::time::{Duration, Instant};
 use tokio_postgres::NoTls;
 
-use crate::common::{Door, Servers, batch, begin, one_of_each, vote};
+use crate::common::{Route, Servers, batch, begin, one_of_each, vote};
 use crate::support::postgres::Postgres;
 
 /// A session of the superuser that holds a lock until it is dropped.
@@ -56,9 +56,9 @@ struct Case<'a> {
 }
 
 impl Case<'_> {
-    async fn write(&self, archive: &mut Archive, lineage: &ArchivedCluster) -> Result<u64, ArchiveError> {
+    async fn write(&self, archive: &mut Archive, cluster: &ArchivedCluster) -> Result<u64, ArchiveError> {
         let before = begin();
-        archive.write(lineage, &before, &self.rows, &self.after, 1).await
+        archive.write(cluster, &before, &self.rows, &self.after, 1).await
     }
 
     fn nothing(&self) {
@@ -70,8 +70,8 @@ impl Case<'_> {
     /// On a connection of its own.
     async fn fresh(&self) -> (Archive, ArchivedCluster) {
         let mut archive = self.db.connect().await.unwrap();
-        let lineage = archive.enter(&crate::common::identity(1)).await.unwrap();
-        (archive, lineage)
+        let cluster = archive.enter(&crate::common::identity(1)).await.unwrap();
+        (archive, cluster)
     }
 }
 
@@ -79,19 +79,19 @@ impl Case<'_> {
 async fn a_database_in_trouble_keeps_all_or_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let Some(servers) = Servers::start(dir.path()) else { return };
-    for (door, database) in servers.doors().into_iter().zip(["direct", "pooled"]) {
+    for (route, database) in servers.routes().into_iter().zip(["direct", "pooled"]) {
         servers.migrated(database).await;
         let (rows, after) = batch(&begin(), 1, vec![one_of_each(), vec![vote(1, 2, 3)]]);
-        let case = Case { servers: &servers, database, db: servers.writer(door, database), rows, after };
+        let case = Case { servers: &servers, database, db: servers.writer(route, database), rows, after };
         let _entered = case.fresh().await;
         full(&case).await;
         cut(&case).await;
         late(&case).await;
         read_only(&case).await;
         killed(&case).await;
-        let (mut archive, lineage) = case.fresh().await;
-        assert_eq!(case.write(&mut archive, &lineage).await.unwrap(), 10, "{door:?}");
-        assert_eq!(archive.head(&lineage).await.unwrap(), Some(case.after));
+        let (mut archive, cluster) = case.fresh().await;
+        assert_eq!(case.write(&mut archive, &cluster).await.unwrap(), 10, "{route:?}");
+        assert_eq!(archive.head(&cluster).await.unwrap(), Some(case.after));
     }
 }
 
@@ -101,27 +101,27 @@ async fn full(case: &Case<'_>) {
     sql("CREATE FUNCTION public.no_room() RETURNS trigger LANGUAGE plpgsql AS
          $$ BEGIN RAISE EXCEPTION 'could not extend file' USING ERRCODE = 'disk_full'; END $$;
          CREATE TRIGGER no_room BEFORE INSERT ON consigner.batches EXECUTE FUNCTION public.no_room()");
-    let (mut archive, lineage) = case.fresh().await;
-    let refused = case.write(&mut archive, &lineage).await.unwrap_err();
+    let (mut archive, cluster) = case.fresh().await;
+    let refused = case.write(&mut archive, &cluster).await.unwrap_err();
     assert_eq!(refused.class(), "full", "{refused}");
     case.nothing();
     sql("DROP TRIGGER no_room ON consigner.batches; DROP FUNCTION public.no_room()");
     // The same connection goes on.
-    assert_eq!(archive.head(&lineage).await.unwrap(), None);
+    assert_eq!(archive.head(&cluster).await.unwrap(), None);
 }
 
 /// The connection is lost when all rows are written, and not yet the link.
 async fn cut(case: &Case<'_>) {
     let postgres = &case.servers.postgres;
     let hold = Hold::lock(postgres, case.database).await;
-    let (mut archive, lineage) = case.fresh().await;
+    let (mut archive, cluster) = case.fresh().await;
     let end = async {
         blocked(postgres, case.database).await;
         let ended = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activity WHERE usename = 'archive_writer'
             AND wait_event_type = 'Lock'";
         assert_eq!(postgres.sql("postgres", ended).trim(), "1");
     };
-    let (answer, ()) = tokio::join!(case.write(&mut archive, &lineage), end);
+    let (answer, ()) = tokio::join!(case.write(&mut archive, &cluster), end);
     let refused = answer.unwrap_err();
     assert_eq!(refused.class(), "address", "{refused}");
     hold.release().await;
@@ -133,13 +133,13 @@ async fn late(case: &Case<'_>) {
     let postgres = &case.servers.postgres;
     let hold = Hold::lock(postgres, case.database).await;
     let db = ArchiveDb { deadline: Duration::from_secs(3), ..case.db.clone() };
-    let (mut archive, lineage) = known(&db).await;
-    let refused = case.write(&mut archive, &lineage).await.unwrap_err();
+    let (mut archive, cluster) = known(&db).await;
+    let refused = case.write(&mut archive, &cluster).await.unwrap_err();
     assert_eq!(refused.class(), "deadline", "{refused}");
     hold.release().await;
-    // The lineage's lock is free again, whether the server or this side gave up first.
-    let (mut archive, lineage) = case.fresh().await;
-    assert_eq!(archive.head(&lineage).await.unwrap(), None);
+    // The cluster's lock is free again, whether the server or this side gave up first.
+    let (mut archive, cluster) = case.fresh().await;
+    assert_eq!(archive.head(&cluster).await.unwrap(), None);
     case.nothing();
 }
 
@@ -149,7 +149,7 @@ async fn known(db: &ArchiveDb) -> (Archive, ArchivedCluster) {
     loop {
         let refused = match db.connect().await {
             Ok(mut archive) => match archive.clusters().await {
-                Ok(mut lineages) => return (archive, lineages.remove(0)),
+                Ok(mut clusters) => return (archive, clusters.remove(0)),
                 Err(error) => error,
             },
             Err(error) => error,
@@ -164,8 +164,8 @@ async fn read_only(case: &Case<'_>) {
     // A pooler may still hand out a session that was ended under it; the next one is new.
     let until = Instant::now() + Duration::from_secs(60);
     loop {
-        let (mut archive, lineage) = reached(case).await;
-        let refused = case.write(&mut archive, &lineage).await.expect_err(case.database);
+        let (mut archive, cluster) = reached(case).await;
+        let refused = case.write(&mut archive, &cluster).await.expect_err(case.database);
         if refused.class() == "address" && Instant::now() < until {
             continue;
         }
@@ -179,13 +179,13 @@ async fn read_only(case: &Case<'_>) {
 /// `kill -9` of the server under an open connection.
 async fn killed(case: &Case<'_>) {
     let postgres = &case.servers.postgres;
-    let (mut archive, lineage) = reached(case).await;
+    let (mut archive, cluster) = reached(case).await;
     postgres.kill();
-    let refused = case.write(&mut archive, &lineage).await.unwrap_err();
+    let refused = case.write(&mut archive, &cluster).await.unwrap_err();
     assert_eq!(refused.class(), "address", "{refused}");
     postgres.go();
-    let (mut archive, lineage) = reached(case).await;
-    assert_eq!(archive.head(&lineage).await.unwrap(), None);
+    let (mut archive, cluster) = reached(case).await;
+    assert_eq!(archive.head(&cluster).await.unwrap(), None);
     case.nothing();
 }
 
@@ -195,7 +195,7 @@ async fn reached(case: &Case<'_>) -> (Archive, ArchivedCluster) {
     loop {
         let refused = match case.db.connect().await {
             Ok(mut archive) => match archive.enter(&crate::common::identity(1)).await {
-                Ok(lineage) => return (archive, lineage),
+                Ok(cluster) => return (archive, cluster),
                 Err(error) => error,
             },
             Err(error) => error,
@@ -217,10 +217,10 @@ async fn a_batch_is_on_the_disk_before_it_is_reported() {
          CREATE FUNCTION public.look() RETURNS trigger LANGUAGE plpgsql AS
          $$ BEGIN INSERT INTO public.seen VALUES (current_setting('synchronous_commit')); RETURN NEW; END $$;
          CREATE TRIGGER look BEFORE INSERT ON consigner.batches FOR EACH ROW EXECUTE FUNCTION public.look()");
-    let (mut archive, lineage) = servers.entered(Door::Direct, database).await;
+    let (mut archive, cluster) = servers.entered(Route::Direct, database).await;
     let (rows, after) = batch(&begin(), 1, vec![vec![vote(1, 2, 3)]]);
     // A spawned task, as the exporter is one.
-    let task = tokio::spawn(async move { archive.write(&lineage, &begin(), &rows, &after, 1).await });
+    let task = tokio::spawn(async move { archive.write(&cluster, &begin(), &rows, &after, 1).await });
     task.await.unwrap().unwrap();
     assert_eq!(sql("SELECT setting FROM public.seen").trim(), "on");
 }

@@ -4,7 +4,7 @@ use consigner_rules::Root;
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_storage::archive::{ArchiveDb, ChannelBinding, verify};
 
-use crate::common::{Door, Servers, begin, vote};
+use crate::common::{Route, Servers, begin, vote};
 use crate::life::archived;
 use crate::support::pgbouncer::PgBouncer;
 use crate::support::postgres::READER;
@@ -13,7 +13,7 @@ use crate::support::postgres::READER;
 async fn some_thousand_rows_are_proven_while_more_come() {
     let dir = tempfile::tempdir().unwrap();
     let Some(servers) = Servers::start(dir.path()) else { return };
-    let (mut writer, lineage, rows, mark) = archived(&servers, "archive").await;
+    let (mut writer, cluster, rows, mark) = archived(&servers, "archive").await;
     let mut readers = vec![servers.db(READER, "archive")];
     let pooler = PgBouncer::start(&servers.postgres, READER);
     if let Some(pooler) = &pooler {
@@ -23,7 +23,7 @@ async fn some_thousand_rows_are_proven_while_more_come() {
     for db in &readers {
         let mut reader = db.connect().await.unwrap();
         let mut told = Vec::new();
-        let report = verify(&mut reader, &lineage, Some(mark), |rows, total| told.push((rows, total))).await.unwrap();
+        let report = verify(&mut reader, &cluster, Some(mark), |rows, total| told.push((rows, total))).await.unwrap();
         assert!(report.is_complete(), "{:?}", report.faults);
         assert_eq!((report.head, report.rows), (Some(mark), rows.len() as u64));
         assert_eq!(report.tables.iter().map(|(_, rows)| rows).sum::<u64>(), report.rows);
@@ -37,12 +37,12 @@ async fn some_thousand_rows_are_proven_while_more_come() {
     for db in &readers {
         let mut reader = db.connect().await.unwrap();
         let (before, mut written) = (head, false);
-        let report = verify(&mut reader, &lineage, Some(before), |_, _| {
+        let report = verify(&mut reader, &cluster, Some(before), |_, _| {
             if !written {
                 written = true;
                 let rows: Vec<_> = archive_rows(before.index + 1, 5, vec![vote(1, 1 << 40, 1 << 41)]).collect();
                 head.add(&rows[0]);
-                let write = writer.write(&lineage, &before, &rows, &head, 1);
+                let write = writer.write(&cluster, &before, &rows, &head, 1);
                 tokio::task::block_in_place(|| runtime.block_on(write)).unwrap();
             }
         })
@@ -51,31 +51,31 @@ async fn some_thousand_rows_are_proven_while_more_come() {
         assert!(written && report.is_complete(), "{:?}", report.faults);
         assert_eq!(report.head, Some(before), "what came meanwhile is not looked at");
     }
-    let report = verify(&mut writer, &lineage, Some(head), |_, _| ()).await.unwrap();
+    let report = verify(&mut writer, &cluster, Some(head), |_, _| ()).await.unwrap();
     assert!(report.is_complete() && report.head == Some(head));
     marks(&servers, mark, rows.len() as u64).await;
 }
 
 /// The cluster's cursor: at any entry, with another chain, and beyond the end.
 async fn marks(servers: &Servers, mark: ArchiveCursor, rows: u64) {
-    let (mut archive, lineage) = servers.entered(Door::Direct, "archive").await;
-    let own = archive.rows_after(&lineage, 0, 777, 100_000).await.unwrap();
+    let (mut archive, cluster) = servers.entered(Route::Direct, "archive").await;
+    let own = archive.rows_after(&cluster, 0, 777, 100_000).await.unwrap();
     let mut within = begin();
     own.iter().for_each(|row| within.add(row));
     for known in [begin(), within, ArchiveCursor { index: 777, ..within }, mark] {
-        let report = verify(&mut archive, &lineage, Some(known), |_, _| ()).await.unwrap();
+        let report = verify(&mut archive, &cluster, Some(known), |_, _| ()).await.unwrap();
         assert!(report.is_complete(), "{known:?}: {:?}", report.faults);
     }
     let other = ArchiveCursor { chain: Root([1; 32]), ..within };
     let more = ArchiveCursor { rows: rows + 1, ..mark };
     for known in [other, more] {
-        let report = verify(&mut archive, &lineage, Some(known), |_, _| ()).await.unwrap();
+        let report = verify(&mut archive, &cluster, Some(known), |_, _| ()).await.unwrap();
         let ArchiveCursor { index, rows, chain } = known;
         let named = format!("at log index {index} the cluster knows {rows} rows with the chain {chain},");
         assert!(report.faults.len() == 1 && report.faults[0].what.starts_with(&named), "{:?}", report.faults);
     }
     let ahead = ArchiveCursor { index: 1 << 40, ..mark };
-    let report = verify(&mut archive, &lineage, Some(ahead), |_, _| ()).await.unwrap();
+    let report = verify(&mut archive, &cluster, Some(ahead), |_, _| ()).await.unwrap();
     let behind = format!("it was confirmed up to {}: its end was lost", ahead.index);
     assert!(report.faults.len() == 1 && report.faults[0].what.ends_with(&behind), "{:?}", report.faults);
 }

@@ -8,7 +8,7 @@ use consigner_storage::web3signer::{self, PasswordSource, ServerProof, Web3Signe
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use crate::common::{DEADLINE, Door, Servers, begin, history, identity, key, vote};
+use crate::common::{DEADLINE, Route, Servers, begin, history, identity, key, vote};
 use crate::life::{ENTRIES, expected, floor, imports, life, marks, write};
 use crate::support::postgres::{OWNER, READER};
 
@@ -17,7 +17,7 @@ const DATABASE: &str = "archive";
 /// Two clusters: one with imports, and its restored successor, which has a gap and a floor.
 async fn two_lives(servers: &Servers) -> (Archive, [ArchivedCluster; 2], [Vec<ArchiveRow>; 2], Vec<HistoryImport>) {
     servers.migrated(DATABASE).await;
-    let (mut archive, first) = servers.entered(Door::Pooler, DATABASE).await;
+    let (mut archive, first) = servers.entered(Route::Pooler, DATABASE).await;
     let mut old = life(ENTRIES);
     old.extend(imports(ENTRIES + 1));
     write(&mut archive, &first, begin(), &old, ENTRIES + 10, 500).await;
@@ -44,14 +44,14 @@ async fn two_lives(servers: &Servers) -> (Archive, [ArchivedCluster; 2], [Vec<Ar
 async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
     let dir = tempfile::tempdir().unwrap();
     let Some(servers) = Servers::start(dir.path()) else { return };
-    let (mut archive, lineages, rows, lost) = two_lives(&servers).await;
-    for lineage in &lineages {
-        let report = verify(&mut archive, lineage, None, |_, _| ()).await.unwrap();
+    let (mut archive, clusters, rows, lost) = two_lives(&servers).await;
+    for cluster in &clusters {
+        let report = verify(&mut archive, cluster, None, |_, _| ()).await.unwrap();
         assert!(report.is_complete(), "{:?}", report.faults);
     }
     let mut archive = servers.db(READER, DATABASE).connect().await.unwrap();
-    assert_eq!(archive.maxima(Some(&lineages[0])).await.unwrap(), expected(&rows[0], &[]));
-    assert_eq!(archive.maxima(Some(&lineages[1])).await.unwrap(), expected(&rows[1], &lost));
+    assert_eq!(archive.maxima(Some(&clusters[0])).await.unwrap(), expected(&rows[0], &[]));
+    assert_eq!(archive.maxima(Some(&clusters[1])).await.unwrap(), expected(&rows[1], &lost));
     let all = archive.maxima(None).await.unwrap();
     assert_eq!(all, expected(rows.iter().flatten(), &lost));
     let named: Vec<_> = all.iter().map(|history| history.public_key).collect();
@@ -66,10 +66,10 @@ async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
     assert_eq!(marks(&all, key(103)), Some((Some(900_000), Some((source, u64::MAX)))));
     assert!(marks(&all, key(102)).is_some(), "a key that never signed has the floor, too");
 
-    let (day, second) = (Duration::from_secs(86_400), lineages[1].cluster_id);
-    assert_eq!(archive.successor(&lineages[0], day).await.unwrap(), Some(second));
-    assert_eq!(archive.successor(&lineages[1], day).await.unwrap(), None, "nobody came after it");
-    assert_eq!(archive.successor(&lineages[0], Duration::ZERO).await.unwrap(), None, "it writes no more");
+    let (day, second) = (Duration::from_secs(86_400), clusters[1].cluster_id);
+    assert_eq!(archive.successor(&clusters[0], day).await.unwrap(), Some(second));
+    assert_eq!(archive.successor(&clusters[1], day).await.unwrap(), None, "nobody came after it");
+    assert_eq!(archive.successor(&clusters[0], Duration::ZERO).await.unwrap(), None, "it writes no more");
 
     let found = read_as_web3signer(&servers).await;
     assert_eq!(found.genesis_validators_root, Some(identity(1).genesis_validators_root));
@@ -145,13 +145,13 @@ fn tables_are_of_version_12(servers: &Servers) {
 fn queries_of_the_document(servers: &Servers, rows: &[Vec<ArchiveRow>; 2]) {
     let text = include_str!("../../src/archive/queries.sql");
     let (validator, epoch) = (hex::encode(key(3).0), 100_u64);
-    let lineage = identity(1).cluster_id.to_string();
-    let lineage = lineage.trim_start_matches("0x");
+    let cluster = identity(1).cluster_id.to_string();
+    let cluster = cluster.trim_start_matches("0x");
     let mut answers = BTreeMap::new();
     for part in text.split("-- query: ").skip(1) {
         let (name, query) = part.split_once('\n').unwrap();
         let query = query.replace(":'validator'", &format!("'{validator}'"));
-        let query = query.replace(":epoch", &epoch.to_string()).replace(":'lineage'", &format!("'{lineage}'"));
+        let query = query.replace(":epoch", &epoch.to_string()).replace(":'lineage'", &format!("'{cluster}'"));
         let asked = format!("SET ROLE {READER}; {query}");
         answers.insert(name.to_owned(), servers.postgres.sql(DATABASE, &asked));
     }
@@ -171,6 +171,6 @@ fn queries_of_the_document(servers: &Servers, rows: &[Vec<ArchiveRow>; 2]) {
     assert!(of("newest-by-validator").lines().count() >= 10);
     assert!(of("key-events").contains("key_added"));
     assert!(of("gaps").contains(",0,6,lost,1,"), "{}", of("gaps"));
-    assert!(of("batch-lag").lines().count() >= 4 && of("batch-lag").starts_with(lineage), "{}", of("batch-lag"));
+    assert!(of("batch-lag").lines().count() >= 4 && of("batch-lag").starts_with(cluster), "{}", of("batch-lag"));
     assert_eq!(answers.len(), 7);
 }

@@ -378,10 +378,10 @@ fn configure(dir: &Path, port: u16, user: Option<(u32, u32)>) {
         std::fs::write(&main, text + "\ninclude_dir = 'conf.d'\n").unwrap();
     }
     // No connection without TLS, the password and a certificate of that name.
-    let doors = "local all postgres trust\nlocal replication postgres trust\n\
+    let access = "local all postgres trust\nlocal replication postgres trust\n\
                  hostssl all all 127.0.0.0/8 scram-sha-256 clientcert=verify-full\n";
     let file = data.join("pg_hba.conf");
-    std::fs::write(&file, doors).unwrap();
+    std::fs::write(&file, access).unwrap();
     give(&file, user);
 }
 

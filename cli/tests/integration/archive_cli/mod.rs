@@ -2,10 +2,10 @@
 //! segments.
 
 #[cfg(feature = "postgres")]
+mod clusters;
+#[cfg(feature = "postgres")]
 #[cfg(feature = "postgres")]
 mod database;
-#[cfg(feature = "postgres")]
-mod lineages;
 #[cfg(feature = "postgres")]
 mod segments;
 

@@ -19,9 +19,9 @@ use std::sync::Arc;
 
 /// Makes segments of all rows of a stopped node: a node does so from 50,000 rows on.
 fn spill(data_dir: &Path) {
-    let lineage = ClusterId(identity_of(data_dir).unwrap().cluster_id);
+    let cluster_id = ClusterId(identity_of(data_dir).unwrap().cluster_id);
     let store = Arc::new(StateStore::open(&data_dir.join("state")).unwrap().0);
-    let outbox = Outbox::open(Arc::clone(&store), &data_dir.join("archive"), lineage).unwrap();
+    let outbox = Outbox::open(Arc::clone(&store), &data_dir.join("archive"), cluster_id).unwrap();
     let last = store.outbox_last().unwrap().expect("rows").0;
     outbox.spill(SpillLimits { rows: 1, bytes: 1 }, last).unwrap();
     assert!(outbox.segment_bytes() > 0);
@@ -146,8 +146,8 @@ fn damaged(data: &Path, work: &Path) {
     }
     let copy_dir = copy.to_str().unwrap();
     assert_eq!(archive(&["verify", "--data-dir", copy_dir]).0, 2, "it does not say whose it is");
-    let lineage = hex::encode(identity_of(data).unwrap().cluster_id);
-    let asked = ["verify", "--data-dir", copy_dir, "--lineage", &lineage];
+    let cluster_id = hex::encode(identity_of(data).unwrap().cluster_id);
+    let asked = ["verify", "--data-dir", copy_dir, "--lineage", &cluster_id];
     assert_eq!(archive(&asked).0, 0);
     let path = copy.join(&name);
     let mut bytes = std::fs::read(&path).unwrap();

@@ -79,7 +79,7 @@ fn a_segment_that_hangs_keeps_no_new_row_out_of_the_store() {
     bench.spill(6);
     let gate = Arc::new(Gate::default());
     let disk = Arc::new(HungDisk { disk: bench.sim.clone(), gate: Arc::clone(&gate) });
-    let outbox = Outbox::open_on(disk, bench.store.clone(), Path::new(DIR), LINEAGE).unwrap();
+    let outbox = Outbox::open_on(disk, bench.store.clone(), Path::new(DIR), CLUSTER_ID).unwrap();
     gate.shut(true);
     std::thread::scope(|scope| {
         let reader = scope.spawn(|| outbox.read_after(0, 100));

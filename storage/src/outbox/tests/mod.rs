@@ -20,7 +20,7 @@ use crate::disk::SimDisk;
 use crate::segments::{SegmentsReport, verify_on};
 use crate::state::StateWrite;
 
-const LINEAGE: ClusterId = ClusterId([9; 16]);
+const CLUSTER_ID: ClusterId = ClusterId([9; 16]);
 const DIR: &str = "/data/archive";
 const EVERYTHING: SpillLimits = SpillLimits { rows: 0, bytes: 0 };
 
@@ -74,7 +74,7 @@ impl Bench {
     }
 
     fn verify(&self) -> SegmentsReport {
-        verify_on(&self.sim, Path::new(DIR), &LINEAGE, &mut |_, _| {}).unwrap()
+        verify_on(&self.sim, Path::new(DIR), &CLUSTER_ID, &mut |_, _| {}).unwrap()
     }
 
     /// Paths of the segments, oldest first.
@@ -85,7 +85,7 @@ impl Bench {
 }
 
 fn open(sim: &SimDisk, store: &Arc<StateStore>) -> Result<Outbox, OutboxError> {
-    Outbox::open_on(Arc::new(sim.clone()), store.clone(), Path::new(DIR), LINEAGE)
+    Outbox::open_on(Arc::new(sim.clone()), store.clone(), Path::new(DIR), CLUSTER_ID)
 }
 
 /// The row of an entry: two changes, proposed at a second per entry.
@@ -117,7 +117,7 @@ fn chain(mut mark: ArchiveCursor, indexes: impl IntoIterator<Item = u64>) -> Arc
 }
 
 fn begin() -> ArchiveCursor {
-    ArchiveCursor::begin(&LINEAGE)
+    ArchiveCursor::begin(&CLUSTER_ID)
 }
 
 impl Outbox {

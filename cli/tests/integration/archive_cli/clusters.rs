@@ -45,14 +45,14 @@ async fn make_tables(postgres: &Postgres, database: &'static str) {
 /// Writes as a node of this cluster, an entry for each change.
 async fn write(postgres: &Postgres, database: &str, cluster: &ClusterIdentity, changes: Vec<Change>) {
     let mut writer = archive_db(postgres, WRITER, database, DEADLINE).connect().await.unwrap();
-    let lineage = writer.enter(cluster).await.unwrap();
+    let archived = writer.enter(cluster).await.unwrap();
     let entries = (1..).zip(changes);
     let rows: Vec<_> =
         entries.flat_map(|(index, change)| archive_rows(index, 1_790_000_000_000, vec![change])).collect();
-    let before = ArchiveCursor::begin(&lineage.cluster_id);
+    let before = ArchiveCursor::begin(&archived.cluster_id);
     let mut after = before;
     rows.iter().for_each(|row| after.add(row));
-    writer.write(&lineage, &before, &rows, &after, 1).await.unwrap();
+    writer.write(&archived, &before, &rows, &after, 1).await.unwrap();
 }
 
 /// A command on this database, as this role.
