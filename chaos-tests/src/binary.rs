@@ -109,7 +109,7 @@ fn profile_dir() -> Result<PathBuf, BinaryError> {
 
 #[cfg(test)]
 mod tests {
-    /// CI names its binary, so no other test there takes the path of a plain `cargo test`.
+    /// Also when the environment names a binary for all other tests.
     #[tokio::test]
     async fn cargo_builds_the_binary_under_test() {
         let binary = super::build().await.unwrap();
