@@ -272,7 +272,8 @@ impl Scene {
         identity: Option<&Identity>,
         more: &[&str],
     ) -> String {
-        let (listener, ca) = (self.world.api(node).to_string(), self.world.cluster.dir().join("certs/ca.pem"));
+        let listener = self.world.api(node).to_string();
+        let ca = self.world.cluster.dir().join("certs/ca.pem");
         let mut arguments = vec!["s_client", "-connect", &listener, version, "-CAfile", text(&ca), "-ign_eof"];
         if let Some(Identity { files, .. }) = identity {
             arguments.extend(["-cert", text(&files.cert), "-key", text(&files.key)]);

@@ -126,7 +126,8 @@ async fn a_policy_narrows_and_cuts_those_it_no_longer_allows() {
     let (server, told) = open(config("policy", pki.server()), rules.clone(), &[]).await;
     let client = pki.https("client");
     let ask = || {
-        let (client, url) = (client.clone(), server.url("/"));
+        let client = client.clone();
+        let url = server.url("/");
         async move { client.request(Method::GET, &url, &[], Bytes::new(), LONG).await }
     };
     ask().await.unwrap();

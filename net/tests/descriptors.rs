@@ -33,7 +33,8 @@ async fn no_descriptors_left_neither_kills_nor_spins_the_listener() {
 
     until("the listener to try again", || server.counters.accept_errors.get() >= 5).await;
     // Ten tries a second, not as many as a core can make.
-    let (tries, tenths) = (u128::from(server.counters.accept_errors.get()), began.elapsed().as_millis() / 100);
+    let tries = u128::from(server.counters.accept_errors.get());
+    let tenths = began.elapsed().as_millis() / 100;
     assert!(tries <= tenths + 2, "{tries} tries in {tenths} tenths of a second: the listener spins");
 
     drop(callers);

@@ -242,7 +242,8 @@ async fn a_handshake_byte_by_byte_ends_at_its_deadline_and_others_shake_hands_me
     let begun = Instant::now();
     let mut dripping = tokio::task::JoinSet::new();
     for _ in 0..DRIPPING {
-        let (addr, hello) = (server.listener.addr, hello.clone());
+        let addr = server.listener.addr;
+        let hello = hello.clone();
         dripping.spawn(async move {
             let mut stream = TcpStream::connect(addr).await.unwrap();
             for byte in hello.chunks(1) {

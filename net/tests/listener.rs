@@ -238,7 +238,8 @@ async fn shutdown_lets_a_request_in_flight_finish() {
     let server = slow.open(config("drain", pki.server())).await;
     let idle = pki.https("idle");
     get(&idle, &server).await.unwrap();
-    let (busy, url) = (pki.https("busy"), server.url("/slow"));
+    let busy = pki.https("busy");
+    let url = server.url("/slow");
     let request =
         tokio::spawn(async move { busy.request(Method::POST, &url, &[], Bytes::from_static(b"duty"), LONG).await });
     slow.entered.notified().await;
@@ -258,7 +259,8 @@ async fn shutdown_cuts_what_does_not_finish() {
     let pki = Pki::new();
     let slow = Slow::default();
     let server = slow.open(limited("cut", Some(&pki), |limits| limits.drain_timeout = SHORT)).await;
-    let (busy, url) = (pki.https("busy"), server.url("/slow"));
+    let busy = pki.https("busy");
+    let url = server.url("/slow");
     let request = tokio::spawn(async move { busy.request(Method::GET, &url, &[], Bytes::new(), LONG).await });
     slow.entered.notified().await;
     assert_eq!(timeout(support::PATIENCE, server.close()).await.unwrap(), 1);

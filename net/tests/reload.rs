@@ -112,7 +112,9 @@ async fn no_request_fails_while_certificates_roll_over_again_and_again() {
     let mut callers = tokio::task::JoinSet::new();
     // One caller keeps its connection, the others reconnect each time.
     for idle in [1, 0, 0] {
-        let (server, stop, tls) = (server.clone(), stop.clone(), pki.client_tls(&format!("caller-{idle}")));
+        let server = server.clone();
+        let stop = stop.clone();
+        let tls = pki.client_tls(&format!("caller-{idle}"));
         callers.spawn(async move {
             let (client, mut served) = (HttpsClient::new(tls, idle), 0_usize);
             while !stop.is_cancelled() {

@@ -170,7 +170,8 @@ async fn a_reload_cuts_the_connections_of_the_revoked_and_no_others() {
     let revoked = https(&pki, pki.issue_numbered("revoked", REVOKED));
     let good = https(&pki, pki.issue_numbered("good", REVOKED + 1));
     let slow = |client: &HttpsClient| {
-        let (client, url) = (client.clone(), server.url("/slow"));
+        let client = client.clone();
+        let url = server.url("/slow");
         tokio::spawn(async move { client.request(Method::GET, &url, &[], Bytes::new(), LONG).await })
     };
     get(&revoked, &server).await.unwrap();

@@ -42,7 +42,8 @@ fn main() {
     let home = tempfile::tempdir().expect("a directory");
     let (store, _) = StateStore::open(&home.path().join("state")).expect("the store opens");
     store.outbox_begins(0).expect("the store is written");
-    let (store, cluster_id) = (Arc::new(store), ClusterId([1; 16]));
+    let store = Arc::new(store);
+    let cluster_id = ClusterId([1; 16]);
     let outbox = Outbox::open(store.clone(), &home.path().join("archive"), cluster_id).expect("the outbox opens");
     let mut index = 0;
     for epoch in 0..epochs {

@@ -195,7 +195,8 @@ impl Scene {
 
     /// `None`: it cannot be asked on this machine.
     async fn asked(&self, node: u64, row: &Row) -> Option<CallOutcome> {
-        let (address, call) = (self.address(node, row.listener), self.call(row));
+        let address = self.address(node, row.listener);
+        let call = self.call(row);
         if row.listener == Listener::Metrics {
             return Some(self.callers["dev-client"].call_plainly(address, &call).await);
         }

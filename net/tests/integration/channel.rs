@@ -86,7 +86,8 @@ async fn a_restarted_server_is_found_again() {
     let mut first = peer_listener("restart", &pki);
     first.addr = support::lasting();
     let server = open(first).await;
-    let (addr, channel) = (server.addr, pki.channel("node2", &server.host_port()));
+    let addr = server.addr;
+    let channel = pki.channel("node2", &server.host_port());
     for _ in 0..3 {
         call(&channel, b"up").await.unwrap();
     }
@@ -128,7 +129,8 @@ async fn a_deadline_ends_the_call_and_a_silent_connection_is_replaced() {
     })
     .await;
 
-    let (before, long) = (server.counters.accepted.get(), Duration::from_millis(300));
+    let before = server.counters.accepted.get();
+    let long = Duration::from_millis(300);
     channel.call("/never", &[], Bytes::new(), long, LIMIT).await.expect_err("no answer");
     assert!(channel.fell_silent());
     call(&channel, b"fresh").await.unwrap();

@@ -83,7 +83,8 @@ async fn concurrent_requests_get_connections_of_their_own_and_keep_a_few() {
     let client = pki.https("vc");
     let mut requests = tokio::task::JoinSet::new();
     for number in 0..32_u8 {
-        let (client, url) = (client.clone(), server.url("/"));
+        let client = client.clone();
+        let url = server.url("/");
         requests.spawn(async move {
             let body = Bytes::from(vec![number; 100]);
             let response = client.request(Method::POST, &url, &[], body.clone(), LONG).await.unwrap();
@@ -101,7 +102,8 @@ async fn a_restarted_server_is_found_with_stale_connections_in_the_pool() {
     before.addr = support::lasting();
     let server = open(before).await;
     let client = pki.https("vc");
-    let (addr, url) = (server.addr, server.url("/"));
+    let addr = server.addr;
+    let url = server.url("/");
     client.request(Method::GET, &url, &[], Bytes::new(), LONG).await.unwrap();
     server.close().await;
     let error = client.request(Method::GET, &url, &[], Bytes::new(), LONG).await.expect_err("nobody listens");

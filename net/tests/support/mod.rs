@@ -89,7 +89,9 @@ where
 {
     let name = config.name.clone();
     let server = build(HttpListener::bind(config).await.unwrap());
-    let (addr, counters, shutdown) = (server.local_addr(), server.counters(), CancellationToken::new());
+    let addr = server.local_addr();
+    let counters = server.counters();
+    let shutdown = CancellationToken::new();
     let service = tower::service_fn(move |request| {
         let answer = service(request);
         async move { Ok::<_, Infallible>(answer.await) }

@@ -66,7 +66,8 @@ async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
     assert_eq!(marks(&all, key(103)), Some((Some(900_000), Some((source, u64::MAX)))));
     assert!(marks(&all, key(102)).is_some(), "a key that never signed has the floor, too");
 
-    let (day, second) = (Duration::from_secs(86_400), clusters[1].cluster_id);
+    let day = Duration::from_secs(86_400);
+    let second = clusters[1].cluster_id;
     assert_eq!(archive.successor(&clusters[0], day).await.unwrap(), Some(second));
     assert_eq!(archive.successor(&clusters[1], day).await.unwrap(), None, "nobody came after it");
     assert_eq!(archive.successor(&clusters[0], Duration::ZERO).await.unwrap(), None, "it writes no more");
