@@ -1,4 +1,4 @@
-# Prometheus alerting rules for the links between nodes. See docs/reference/metrics.md, and docs/OPERATIONS.md
+# Prometheus alerting rules for the links between nodes. See docs/reference/metrics.md, and docs/AVAILABILITY.md
 # ("Distance") for the limits.
 groups:
   - name: consigner-links
