@@ -63,6 +63,7 @@ pub fn gauge(name: &'static str, value: u64) {
 /// Publishes a node's own status and the log's counters.
 pub fn publish(status: &NodeStatus, wal: &WalStats) {
     gauge("consigner_raft_term", status.term);
+    gauge("consigner_raft_voters", status.voters.len() as u64);
     for (name, index) in [
         ("consigner_raft_commit_index", status.commit_index),
         ("consigner_raft_applied_index", status.applied_index),
