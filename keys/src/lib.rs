@@ -36,6 +36,7 @@ pub mod backup;
 pub mod bls;
 pub mod development;
 mod file;
+mod file_user;
 pub mod generate;
 pub mod keyring;
 pub mod keystore;
@@ -52,6 +53,7 @@ pub mod source;
 mod vectors;
 
 pub use bls::{BadSecret, HashedRoot, SecretKey, verify};
+pub use file_user::FileUser;
 pub use keyring::{Keyring, KeyringOptions, SignError, SignPriority};
 pub use keystore::{DecryptPool, Keystore, KeystoreError, Password};
 pub use loader::{DataKeyStatus, KeyLoader, KeyLoaderError, KeyLoaderStatus};

@@ -1,10 +1,11 @@
 //! Writes small files atomically, and opens files that only their owner may access.
 
-use consigner_keys::source::{FileUser, LoosePermissions, Warning};
+use consigner_keys::FileUser;
+use consigner_keys::source::{LoosePermissions, Warning};
 use rustix::fs::OFlags;
 use std::fs::{File, Metadata, OpenOptions, Permissions};
 use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _, PermissionsExt as _};
+use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 
 /// Mode of files that anybody may read.
@@ -15,9 +16,6 @@ pub const SECRET: u32 = 0o600;
 
 /// Any of these bits would let somebody else than the owner read or change the file.
 pub const FOREIGN_MODE_BITS: u32 = 0o077;
-
-/// The permission bits of a mode.
-const MODE_BITS: u32 = 0o777;
 
 /// Why a file with a secret is not read.
 #[derive(Debug, thiserror::Error)]
@@ -43,7 +41,7 @@ pub enum PrivateFileError {
     },
 }
 
-/// Opens a file that nobody but this process's user may read or change, by the rule of [`FileUser::foreign_bits`]. The
+/// Opens a file that nobody but this process's user may read or change, by the rule of [`FileUser::loose_mode`]. The
 /// checks are made on the open file, so nobody can exchange it between check and use.
 pub fn open_private(path: &Path) -> Result<File, PrivateFileError> {
     open_secret(path, LoosePermissions::Refuse).map(|(file, _)| file)
@@ -61,26 +59,11 @@ pub fn open_secret_for(
     loose: LoosePermissions,
 ) -> Result<(File, Option<Warning>), PrivateFileError> {
     let (file, metadata) = open(path)?;
-    match (loose_mode(Some(reader), &metadata), loose) {
+    match (reader.loose_mode(path, &metadata), loose) {
         (None, _) => Ok((file, None)),
         (Some(mode), LoosePermissions::Warn) => Ok((file, Some(Warning::OpenToOthers { path: path.to_owned(), mode }))),
         (Some(mode), LoosePermissions::Refuse) => Err(PrivateFileError::Mode { path: path.to_owned(), mode }),
     }
-}
-
-/// Opens a file that has permission bits for its owner only, whoever that is. Used for the sealer's files.
-pub fn open_owners_alone(path: &Path) -> Result<File, PrivateFileError> {
-    let (file, metadata) = open(path)?;
-    loose_mode(None, &metadata).map_or(Ok(file), |mode| Err(PrivateFileError::Mode { path: path.to_owned(), mode }))
-}
-
-/// The permission bits of a secret, if they give access to others than `reader`; without one, others than the owner.
-#[must_use]
-pub fn loose_mode(reader: Option<&FileUser>, metadata: &Metadata) -> Option<u32> {
-    let mode = metadata.mode() & MODE_BITS;
-    let foreign =
-        reader.map_or(mode & FOREIGN_MODE_BITS, |reader| reader.foreign_bits(mode, metadata.uid(), metadata.gid()));
-    (foreign != 0).then_some(mode)
 }
 
 fn open(path: &Path) -> Result<(File, Metadata), PrivateFileError> {

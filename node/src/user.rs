@@ -1,7 +1,7 @@
 //! The user that a node runs as, and what that user may read and write: root checks a configuration on its behalf.
 
 use crate::config::settings::Settings;
-use consigner_keys::source::FileUser;
+use consigner_keys::FileUser;
 use std::fs;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
@@ -92,7 +92,7 @@ impl User {
             let mode = metadata.mode() & 0o777;
             let owner = metadata.uid();
             let group = metadata.gid();
-            (!allows(&self.reader, (mode, owner, group), &acl(path), needed)).then(|| {
+            (!self.reader.may(path, &metadata, needed)).then(|| {
                 let name = self.name();
                 let owner = name_in(USERS, owner);
                 let group = name_in(GROUPS, group);
@@ -157,63 +157,9 @@ fn lock_holder(file: &Path) -> Option<u32> {
     })
 }
 
-/// An entry of an access control list: tag, permissions, user or group.
-type AclEntry = (u16, u32, u32);
-
-const NAMED_USER: u16 = 0x02;
-const OWNING_GROUP: u16 = 0x04;
-const NAMED_GROUP: u16 = 0x08;
-
-/// The list of acl(5); empty where there is none.
-fn acl(path: &Path) -> Vec<AclEntry> {
-    let mut bytes = [0_u8; 4096];
-    let length = rustix::fs::getxattr(path, "system.posix_acl_access", &mut bytes[..]).unwrap_or(0);
-    // A version number comes first.
-    let (entries, _) = bytes.get(4..length).unwrap_or_default().as_chunks::<8>();
-    let entry = |&[t0, t1, bits, _, i0, i1, i2, i3]: &[u8; 8]| {
-        (u16::from_le_bytes([t0, t1]), u32::from(bits), u32::from_le_bytes([i0, i1, i2, i3]))
-    };
-    entries.iter().map(entry).collect()
-}
-
-/// The access check of acl(5). With a list, the group's bits of the mode are its mask.
-fn allows(reader: &FileUser, (mode, owner, group): (u32, u32, u32), acl: &[AclEntry], needed: u32) -> bool {
-    let has = |bits: u32| bits & needed == needed;
-    if reader.uid == owner {
-        return has(mode >> 6);
-    }
-    let mask = mode >> 3;
-    if let Some((_, bits, _)) = acl.iter().find(|(tag, _, id)| *tag == NAMED_USER && *id == reader.uid) {
-        return has(bits & mask);
-    }
-    let owning = acl.iter().find(|(tag, ..)| *tag == OWNING_GROUP).map_or(mask, |(_, bits, _)| *bits);
-    let named = acl.iter().filter(|(tag, ..)| *tag == NAMED_GROUP).map(|(_, bits, id)| (*bits, *id));
-    let mut joined = named.chain([(owning, group)]).filter(|(_, id)| reader.groups.contains(id)).peekable();
-    if joined.peek().is_some() { joined.any(|(bits, _)| has(bits & mask)) } else { has(mode) }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn modes_groups_and_access_lists_decide_as_the_kernel_does() {
-        let reader = FileUser { uid: 1000, groups: vec![1000, 2000] };
-        let cases: [(u32, u32, u32, &[AclEntry], bool); 9] = [
-            (0o600, 1000, 0, &[], true),
-            (0o044, 1000, 1000, &[], false),
-            (0o600, 0, 1000, &[], false),
-            (0o640, 0, 2000, &[], true),
-            (0o604, 0, 2000, &[], false),
-            (0o604, 0, 3000, &[], true),
-            (0o640, 0, 0, &[(NAMED_USER, READ, 1000)], true),
-            (0o600, 0, 0, &[(NAMED_GROUP, READ, 2000)], false),
-            (0o640, 0, 2000, &[(NAMED_USER, READ, 7), (OWNING_GROUP, 0, u32::MAX)], false),
-        ];
-        for (mode, owner, group, acl, readable) in cases {
-            assert_eq!(allows(&reader, (mode, owner, group), acl, READ), readable, "{mode:o} {owner}:{group} {acl:?}");
-        }
-    }
 
     #[test]
     fn users_are_named_or_numbered() {

@@ -125,9 +125,9 @@ fn read_file(path: &Path) -> Result<Vec<u8>> {
     std::fs::read(path).with_context(|| format!("{} cannot be read", path.display()))
 }
 
-/// Reads a passphrase file that only its owner can access.
+/// Reads a passphrase file that no other user can access.
 pub(super) fn read_passphrase(path: &Path) -> Result<BackupPassphrase> {
-    let file = files::open_owners_alone(path)?;
+    let file = files::open_private(path)?;
     let content = consigner_base::file::read_open(&file, PASSPHRASE_FILE_BYTES_MAX);
     let content = content.with_context(|| format!("{} cannot be read", path.display()))?;
     BackupPassphrase::new(&SecretFile::new(content)).with_context(|| path.display().to_string())

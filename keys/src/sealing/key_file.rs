@@ -1,16 +1,14 @@
-//! The key file: 32 random bytes that only their owner may read.
+//! The key file: 32 random bytes that no other user may read.
 
+use crate::file_user::FileUser;
 use crate::keystore::InsufficientMemory;
 use consigner_base::text;
 use std::io::{self, Read};
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 /// 64 digits, `0x` and a line end fit, also in UTF-16; anything longer is not a key file and is not read into memory.
 const BYTES_MAX: usize = 256;
-/// Any of these bits would let another user read or change the file.
-const FOREIGN_MODE_BITS: u32 = 0o077;
 
 /// Why a key file cannot be used. Never holds its content.
 #[derive(Debug, thiserror::Error)]
@@ -50,15 +48,14 @@ pub(super) fn read(path: &Path) -> Result<Zeroizing<[u8; 32]>, KeyFileError> {
     Ok(key)
 }
 
-/// Reads a file that only its owner may access, truncated one byte after `bytes_max`.
+/// Reads a file that no other user may access, truncated one byte after `bytes_max`.
 pub(super) fn read_private_file(path: &Path, bytes_max: usize) -> Result<Zeroizing<Vec<u8>>, KeyFileError> {
     let failed = |cause| KeyFileError::Read(path.to_owned(), cause);
     let (file, metadata) = crate::file::open(path).map_err(failed)?;
     if !metadata.is_file() {
         return Err(KeyFileError::invalid(path, "is not a regular file"));
     }
-    let mode = metadata.permissions().mode() & 0o777;
-    if mode & FOREIGN_MODE_BITS != 0 {
+    if let Some(mode) = FileUser::this_process().loose_mode(path, &metadata) {
         let problem = format!("has mode {mode:03o}; only its owner may have access: chmod 600 it");
         return Err(KeyFileError::invalid(path, &problem));
     }

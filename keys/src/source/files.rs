@@ -1,14 +1,13 @@
 //! Reads files that hold secrets: regular files only, of bounded size, into memory that is wiped.
 
 use super::error::SourceError;
+use crate::file_user::FileUser;
 use crate::secret_file::SecretVariant;
 use consigner_base::file;
 use consigner_base::text::{self, NotText, Text};
-use rustix::process::{getegid, geteuid, getgroups};
 use std::fs;
 use std::io::{ErrorKind, Read as _};
 use std::os::unix::ffi::OsStrExt;
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -38,13 +37,6 @@ impl Warning {
 /// Enough to see what kind of JSON document a file holds.
 const HEAD_BYTES: u64 = 4096;
 
-/// Any of these bits lets a user that is neither owner nor of the group read, change or enter.
-const OTHERS_BITS: u32 = 0o007;
-/// The same for the group.
-const GROUP_BITS: u32 = 0o070;
-/// The group may read.
-const GROUP_READ: u32 = 0o040;
-
 /// How to treat a key or password file that other users can read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub enum LoosePermissions {
@@ -63,36 +55,6 @@ impl LoosePermissions {
             (Some(mode), Self::Refuse) => Err(SourceError::OpenToOthers(path.to_owned(), mode)),
             (Some(mode), Self::Warn) => Ok(Some(Warning::OpenToOthers { path: path.to_owned(), mode })),
         }
-    }
-}
-
-/// The user that reads files, and its groups.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct FileUser {
-    /// Effective user.
-    pub uid: u32,
-    /// Effective and supplementary groups.
-    pub groups: Vec<u32>,
-}
-
-impl FileUser {
-    /// This process.
-    #[must_use]
-    pub fn this_process() -> Self {
-        let mut groups = vec![getegid().as_raw()];
-        groups.extend(getgroups().unwrap_or_default().into_iter().map(rustix::process::Gid::as_raw));
-        Self { uid: geteuid().as_raw(), groups }
-    }
-
-    /// The permission bits of a secret file that grant more than this reader needs.
-    ///
-    /// The owner needs no group bit. Another user may need the group's read bit: Kubernetes mounts secrets that way for
-    /// a pod with `fsGroup` (owner root, mode 0440). The bits for others are never needed.
-    #[must_use]
-    pub fn foreign_bits(&self, mode: u32, owner: u32, group: u32) -> u32 {
-        let by_group = owner != self.uid && self.uid != 0 && self.groups.contains(&group);
-        let needed = if by_group { GROUP_READ } else { 0 };
-        mode & (GROUP_BITS | OTHERS_BITS) & !needed
     }
 }
 
@@ -125,9 +87,7 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Content, SourceError> 
         let is_too_large = error.kind() == ErrorKind::FileTooLarge;
         if is_too_large { SourceError::TooLarge(path.to_owned(), bytes_max) } else { failed(error) }
     })?;
-    let mode = metadata.permissions().mode() & 0o777;
-    let is_loose = FileUser::this_process().foreign_bits(mode, metadata.uid(), metadata.gid()) != 0;
-    Ok(Content { bytes, loose_mode: is_loose.then_some(mode) })
+    Ok(Content { bytes, loose_mode: FileUser::this_process().loose_mode(path, &metadata) })
 }
 
 /// The start of a file that is too large to be read, if that is text.

@@ -38,7 +38,7 @@ use consigner_rules::PublicKey;
 pub use directory::DirectorySource;
 pub use error::SourceError;
 pub use fetcher::fetcher;
-pub use files::{FileUser, LoosePermissions, Warning};
+pub use files::{LoosePermissions, Warning};
 pub use layout::{KEYSTORES_MAX, looks_like_keystore};
 pub use loading::{Loading, Progress};
 pub use passwords::Passwords;

@@ -22,30 +22,6 @@ fn refused(candidate: &Candidate) -> Option<String> {
 }
 
 #[test]
-fn whose_bits_count() {
-    let reader = FileUser { uid: 1000, groups: vec![1000, 2000] };
-    for (mode, owner, group, foreign) in [
-        (0o600, 1000, 1000, 0),
-        (0o400, 1000, 1000, 0),
-        (0o700, 1000, 1000, 0),
-        // The owner needs no group.
-        (0o640, 1000, 1000, 0o040),
-        (0o640, 1000, 2000, 0o040),
-        // fsGroup of Kubernetes: root's file, read by the group.
-        (0o440, 0, 2000, 0),
-        (0o460, 0, 2000, 0o020),
-        (0o444, 0, 2000, 0o004),
-        // Another group's.
-        (0o440, 0, 3000, 0o040),
-        (0o604, 0, 2000, 0o004),
-    ] {
-        assert_eq!(reader.foreign_bits(mode, owner, group), foreign, "{mode:o} {owner}:{group}");
-    }
-    // Root needs no group bit.
-    assert_eq!(FileUser { uid: 0, groups: vec![0] }.foreign_bits(0o440, 1000, 0), 0o040);
-}
-
-#[test]
 fn a_key_configuration_with_a_secret_that_others_can_read_is_refused_unless_allowed() {
     let folder = tempfile::tempdir().unwrap();
     let root = folder.path();

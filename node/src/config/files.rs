@@ -7,7 +7,7 @@ use super::listener::ListenerName;
 use super::node::Config;
 use super::sealer::LocalSecret;
 use super::settings::Settings;
-use crate::files::{PrivateFileError, open_owners_alone, open_secret_for};
+use crate::files::{PrivateFileError, open_secret_for};
 use crate::user::{self, User};
 use consigner_base::error::one_line;
 use consigner_keys::remote::{ClientSecret, VaultAuth, VaultConfig};
@@ -23,7 +23,7 @@ enum Kind {
     Public,
     /// Nobody else may read it; if somebody can, it is refused or used with a warning.
     Secret(LoosePermissions),
-    /// The sealer's stricter rule: whoever owns it, group and others have no permission bits.
+    /// A secret of the local sealer: refused if somebody else can read it.
     SealerSecret,
     Directory,
 }
@@ -235,7 +235,7 @@ fn check(path: &Path, kind: Kind, user: &User) -> Result<Option<String>, Fault> 
         Kind::Directory => {
             std::fs::read_dir(path).map(|_| None).map_err(|error| unreadable(format!("listed: {error}")))
         }
-        Kind::SealerSecret => Ok(open_owners_alone(path).map(|_| None)?),
+        Kind::SealerSecret => check(path, SECRET, user),
         Kind::Secret(loose) => Ok(open_secret_for(&user.reader, path, loose)?.1.map(|warning| warning.to_string())),
     }
 }

@@ -4,7 +4,8 @@
 
 use crate::files::open_secret_for;
 use consigner_base::text;
-use consigner_keys::source::{FileUser, LoosePermissions};
+use consigner_keys::FileUser;
+use consigner_keys::source::LoosePermissions;
 use consigner_raft::{JoinTokenHash, join_token_hash};
 use std::path::{Path, PathBuf};
 

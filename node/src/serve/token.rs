@@ -4,7 +4,8 @@ use crate::files::{PrivateFileError, open_secret_for};
 use consigner_api::{TOKEN_BYTES_MAX, TokenError, TokenHash};
 use consigner_base::error::{Context as _, Error};
 use consigner_base::text::{self, Text};
-use consigner_keys::source::{FileUser, LoosePermissions};
+use consigner_keys::FileUser;
+use consigner_keys::source::LoosePermissions;
 use std::path::{Path, PathBuf};
 
 /// Room for the longest token in UTF-16, with white space around it.

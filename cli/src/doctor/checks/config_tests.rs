@@ -6,7 +6,7 @@ use crate::doctor::offline::examine;
 use crate::doctor::report::Finding;
 use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
 use crate::doctor::setup::NodeSetup;
-use consigner_keys::source::FileUser;
+use consigner_keys::FileUser;
 use consigner_node::config::{Config, Origin, Settings, keys};
 use consigner_node::user::User;
 use rcgen::{CertificateParams, DnType, KeyPair};

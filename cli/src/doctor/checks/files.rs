@@ -2,9 +2,10 @@
 
 use crate::doctor::report::Verdict;
 use crate::doctor::setup::NodeSetup;
-use consigner_keys::source::{FileUser, Passwords};
+use consigner_keys::FileUser;
+use consigner_keys::source::Passwords;
 use consigner_node::config::SourceConfig;
-use consigner_node::files::{FOREIGN_MODE_BITS, loose_mode};
+use consigner_node::files::FOREIGN_MODE_BITS;
 use consigner_node::user;
 use std::ffi::OsStr;
 use std::fs::Metadata;
@@ -44,9 +45,9 @@ fn inspect(node: &NodeSetup, what: &str, path: &Path, judge: impl FnOnce(&Metada
     }
 }
 
-/// Judges a secret by the rule that applies at startup, see [`loose_mode`].
-fn secret(node: &NodeSetup, what: &str, path: &Path, reader: Option<&FileUser>) -> Verdict {
-    inspect(node, what, path, |metadata, mode| match loose_mode(reader, metadata) {
+/// Judges a secret by the rule that applies at startup, see [`FileUser::loose_mode`].
+fn secret(node: &NodeSetup, what: &str, path: &Path, reader: &FileUser) -> Verdict {
+    inspect(node, what, path, |metadata, mode| match reader.loose_mode(path, metadata) {
         Some(_) => {
             Verdict::fail(format!("{mode}; others can read or change it"), format!("chmod 600 {}", path.display()))
         }
@@ -67,15 +68,14 @@ pub fn configuration(node: &NodeSetup) -> Verdict {
 pub fn secrets(node: &NodeSetup) -> Verdict {
     let reader = node_user(node);
     let files = node.secrets();
-    let verdicts =
-        files.iter().map(|file| secret(node, &file.key, &file.path, (!file.is_master_key).then_some(&reader)));
+    let verdicts = files.iter().map(|file| secret(node, &file.key, &file.path, &reader));
     Verdict::worst(verdicts, format!("{} file(s), all private", files.len()))
 }
 
 /// Keystores, their passwords and key configuration files.
 pub fn sources(node: &NodeSetup, sources: &SourceFiles) -> Verdict {
     let reader = node_user(node);
-    let verdicts = sources.files.iter().map(|path| secret(node, "key source", path, Some(&reader)));
+    let verdicts = sources.files.iter().map(|path| secret(node, "key source", path, &reader));
     let good = match sources.files.len() {
         0 => "no key source in files".to_owned(),
         count => format!("{count} file(s), all private"),
