@@ -3,25 +3,30 @@
 //! The words are atomics, so reading needs no lock and wiping cannot be optimised away. Chunks are never released.
 
 use region::LockGuard;
+use rustix::process::{Resource, getrlimit};
 use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering, compiler_fence};
 use std::sync::{Arc, Mutex, Once, PoisonError};
 use zeroize::Zeroizing;
 
 /// Slots per chunk: 64 KiB. That is the largest page size in use, so a chunk never shares a page (locks are per page
-/// and do not nest), and it still fits the old default lock limit of 64 KiB.
+/// and do not nest).
 const SLOTS_PER_CHUNK: usize = 2048;
 const WORDS_PER_SLOT: usize = 4;
 
 /// The memory that a process locks for its validator keys, 32 bytes each, and for `other_secrets`: every data key and
-/// every secret of the local sealer has a chunk of its own.
+/// every secret of the local sealer has a page of its own.
 #[must_use]
-pub const fn locked_bytes(keys: usize, other_secrets: usize) -> u64 {
-    ((keys.div_ceil(SLOTS_PER_CHUNK) + other_secrets) * size_of::<Chunk64K>()) as u64
+pub fn locked_bytes(keys: usize, other_secrets: usize) -> u64 {
+    ((keys.div_ceil(slots_per_page()) + other_secrets) * region::page::size()) as u64
+}
+
+fn slots_per_page() -> usize {
+    region::page::size() / size_of::<Words>()
 }
 
 type Words = [AtomicU64; WORDS_PER_SLOT];
-type Locker = fn(*const Chunk64K, usize) -> region::Result<LockGuard>;
+type Locker = fn(*const Words, usize) -> region::Result<LockGuard>;
 
 /// Hands out locked slots and takes them back.
 pub(crate) struct Arena {
@@ -33,14 +38,21 @@ pub(crate) struct Arena {
 /// One secret of 32 bytes, erased when dropped.
 pub(crate) struct Slot {
     chunk: Arc<Chunk>,
-    index: u16,
+    index: usize,
 }
 
 struct Chunk {
     /// Declared before `memory`, so that the memory is unlocked before it is freed.
-    _lock: Option<LockGuard>,
+    pages: Mutex<Pages>,
     memory: Box<Chunk64K>,
-    free: Mutex<Vec<u16>>,
+}
+
+/// The part of a chunk that is in use. It grows page by page, because some containers may lock only 64 KiB in all.
+#[derive(Default)]
+struct Pages {
+    /// One for each page; `None` where locking was refused.
+    locks: Vec<Option<LockGuard>>,
+    free: Vec<usize>,
 }
 
 #[repr(C, align(65536))]
@@ -51,8 +63,11 @@ impl Arena {
         Self::with_locker(region::lock)
     }
 
+    /// Locks the first page at once, so that a node without the right to lock says so at its start.
     fn with_locker(locker: Locker) -> Self {
-        Self { chunks: Mutex::new(Vec::new()), unlocked: AtomicBool::new(false), locker }
+        let arena = Self { chunks: Mutex::new(Vec::new()), unlocked: AtomicBool::new(false), locker };
+        drop(arena.free_slot());
+        arena
     }
 
     /// Whether all memory so far could be locked.
@@ -71,35 +86,30 @@ impl Arena {
 
     fn free_slot(&self) -> Slot {
         let mut chunks = self.chunks.lock().unwrap_or_else(PoisonError::into_inner);
-        // The newest chunk is the likeliest to have room, and there are few: 49 for 100,000 keys.
-        if let Some(slot) = chunks.iter().rev().find_map(Chunk::take) {
-            return slot;
+        loop {
+            // The newest chunk is the likeliest to have room, and there are few: 49 for 100,000 keys.
+            if let Some(slot) = chunks.iter().rev().find_map(|chunk| self.take(chunk)) {
+                return slot;
+            }
+            let memory = Box::new(Chunk64K([const { [const { AtomicU64::new(0) }; WORDS_PER_SLOT] }; SLOTS_PER_CHUNK]));
+            chunks.push(Arc::new(Chunk { pages: Mutex::default(), memory }));
         }
-        let chunk = Arc::new(self.new_chunk());
-        chunks.push(Arc::clone(&chunk));
-        // A fresh chunk has room for all indices but the one taken here.
-        Slot { chunk, index: 0 }
     }
 
-    fn new_chunk(&self) -> Chunk {
-        let memory = Box::new(Chunk64K([const { [const { AtomicU64::new(0) }; WORDS_PER_SLOT] }; SLOTS_PER_CHUNK]));
-        let lock = (self.locker)(&raw const *memory, size_of::<Chunk64K>());
-        let lock = lock
-            .inspect_err(|error| {
+    /// `None` if the chunk is full.
+    fn take(&self, chunk: &Arc<Chunk>) -> Option<Slot> {
+        let mut pages = chunk.pages.lock().unwrap_or_else(PoisonError::into_inner);
+        if pages.free.is_empty() {
+            let first = pages.locks.len() * slots_per_page();
+            let page = chunk.memory.0.chunks(slots_per_page()).nth(pages.locks.len())?;
+            let lock = (self.locker)(page.as_ptr(), size_of_val(page)).inspect_err(|error| {
                 self.unlocked.store(true, Ordering::Relaxed);
                 warn_once(error);
-            })
-            .ok();
-        #[expect(clippy::cast_possible_truncation, reason = "2048 slots have indices of 16 bits")]
-        let free = (1..SLOTS_PER_CHUNK as u16).rev().collect();
-        Chunk { _lock: lock, memory, free: Mutex::new(free) }
-    }
-}
-
-impl Chunk {
-    fn take(self: &Arc<Self>) -> Option<Slot> {
-        let index = self.free.lock().unwrap_or_else(PoisonError::into_inner).pop()?;
-        Some(Slot { chunk: Arc::clone(self), index })
+            });
+            pages.locks.push(lock.ok());
+            pages.free.extend((first..first + page.len()).rev());
+        }
+        Some(Slot { chunk: Arc::clone(chunk), index: pages.free.pop()? })
     }
 }
 
@@ -114,7 +124,7 @@ impl Slot {
     }
 
     fn words(&self) -> &Words {
-        &self.chunk.memory.0[usize::from(self.index)]
+        &self.chunk.memory.0[self.index]
     }
 }
 
@@ -124,7 +134,7 @@ impl Drop for Slot {
             word.store(0, Ordering::Relaxed);
         }
         compiler_fence(Ordering::SeqCst);
-        self.chunk.free.lock().unwrap_or_else(PoisonError::into_inner).push(self.index);
+        self.chunk.pages.lock().unwrap_or_else(PoisonError::into_inner).free.push(self.index);
     }
 }
 
@@ -138,11 +148,13 @@ impl fmt::Debug for Slot {
 fn warn_once(error: &region::Error) {
     static WARNED: Once = Once::new();
     WARNED.call_once(|| {
+        let limit = getrlimit(Resource::Memlock).current;
+        let limit = limit.map_or_else(|| "unlimited".to_owned(), |bytes| format!("{} KiB", bytes >> 10));
         tracing::warn!(
             %error,
-            "secret keys cannot be locked into memory and might be written to swap; signing goes on. Raise the limit \
-             (systemd: LimitMEMLOCK=infinity; container: --ulimit memlock=-1; shell: ulimit -l unlimited), grant \
-             CAP_IPC_LOCK, or turn swap off"
+            "secret keys cannot be locked into memory (the memlock limit is {limit}) and might be written to swap; \
+             signing goes on. Raise the limit (systemd: LimitMEMLOCK=infinity; container: --ulimit memlock=-1; shell: \
+             ulimit -l unlimited), grant CAP_IPC_LOCK, or turn swap off"
         );
     });
 }
@@ -179,7 +191,7 @@ mod tests {
         let _keys: Vec<Slot> = (0..100_000).map(|_| keyring.store(&[7; 32])).collect();
         let _data_key = counting().store(&[7; 32]);
         assert_eq!(LOCKED.load(Ordering::Relaxed), locked_bytes(100_000, 1));
-        assert_eq!(locked_bytes(100_000, 1), 3200 << 10);
+        assert!((3_200_000..=3200 << 10).contains(&locked_bytes(100_000, 1)));
     }
 
     #[test]
@@ -188,7 +200,7 @@ mod tests {
         let slot = arena.store(&[0xA5; 32]);
         let chunk = Arc::clone(&slot.chunk);
         let index = slot.index;
-        let words = || chunk.memory.0[usize::from(index)].each_ref().map(|word| word.load(Ordering::Relaxed));
+        let words = || chunk.memory.0[index].each_ref().map(|word| word.load(Ordering::Relaxed));
         assert_eq!(words(), [0xA5A5_A5A5_A5A5_A5A5; WORDS_PER_SLOT]);
         drop(slot);
         assert_eq!(words(), [0; WORDS_PER_SLOT]);
@@ -207,15 +219,14 @@ mod tests {
         let status = std::fs::read_to_string("/proc/self/status").unwrap();
         let line = status.lines().find_map(|line| line.strip_prefix("VmLck:")).unwrap();
         let locked_kib: usize = line.trim().strip_suffix(" kB").unwrap().parse().unwrap();
-        assert!(locked_kib >= size_of::<Chunk64K>() / 1024, "{line}");
+        assert!(locked_kib >= region::page::size() / 1024, "{line}");
     }
 
     #[test]
     fn memory_that_cannot_be_locked_still_serves_and_says_so() {
         let arena = Arena::with_locker(|_, _| Err(region::Error::SystemCall(12)));
-        assert!(arena.is_locked(), "nothing was refused yet");
+        assert!(!arena.is_locked(), "known before the first secret");
         let slot = arena.store(&[7; 32]);
         assert_eq!(*slot.read(), [7; 32]);
-        assert!(!arena.is_locked());
     }
 }

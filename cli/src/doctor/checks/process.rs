@@ -5,7 +5,7 @@ use consigner_keys::locked_bytes;
 
 /// The limit of locked memory that a node should have, 4 MiB: for 100,000 keys, and the data keys and master keys of
 /// several rotations.
-const MEMLOCK_BYTES: u64 = locked_bytes(100_000, 15);
+const MEMLOCK_BYTES: u64 = 4 << 20;
 
 /// Values from `/proc/PID/{limits,status}`.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
