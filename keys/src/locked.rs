@@ -147,6 +147,10 @@ impl fmt::Debug for Slot {
 /// Warns once per process: the cause is a process limit, and the operator needs the fix, not a count.
 fn warn_once(error: &region::Error) {
     static WARNED: Once = Once::new();
+    // The sealing key is read before the log starts; the keyring, which comes after, then warns.
+    if !tracing::enabled!(tracing::Level::WARN) {
+        return;
+    }
     WARNED.call_once(|| {
         let limit = getrlimit(Resource::Memlock).current;
         let limit = limit.map_or_else(|| "unlimited".to_owned(), |bytes| format!("{} KiB", bytes >> 10));
