@@ -77,9 +77,14 @@ pub(crate) async fn healthcheck(
     Err(ApiError::NotServing(body))
 }
 
+/// What `/ready` says, for the metrics listener.
+pub fn check_ready(app: &App, node_ready: &NodeReadiness) -> Result<(), String> {
+    can_serve(app, node_ready, &Cached::default())
+}
+
 /// Sets the gauge that mirrors `/ready`; call before each scrape.
 pub fn record_ready(app: &App, node_ready: &NodeReadiness) {
-    gauge!(READY).set(f64::from(can_serve(app, node_ready, &Cached::default()).is_ok()));
+    gauge!(READY).set(f64::from(check_ready(app, node_ready).is_ok()));
 }
 
 /// Sets the gauges that have no event of their own; call before each scrape.

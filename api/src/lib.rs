@@ -47,7 +47,7 @@ pub use admission::source_rules::{AddressGroup, policy_addresses};
 pub use app::{App, ClientPolicy, FollowerRequests, NodeReadiness};
 pub use archive::{ArchiveAccess, ArchiveAccessError, ArchiveCall};
 pub use data_key::describe_keys;
-pub use health::{record_gauges, record_ready};
+pub use health::{check_ready, record_gauges, record_ready};
 pub use idle::IdleGauges;
 pub use key_floor::{ImportCandidate, KeyFloor};
 pub use key_import::{Deletions, ImportOrigin, ImportResult, ImportStatus, import_keys};

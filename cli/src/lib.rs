@@ -15,6 +15,7 @@ pub mod doctor;
 mod durations;
 pub mod exit;
 mod from_web3signer;
+pub mod health;
 pub mod history;
 pub mod keys;
 pub mod output;
@@ -85,6 +86,8 @@ pub enum Command {
     Bench(bench::BenchArgs),
     /// Check a configuration or a running cluster against the security guidelines.
     Doctor(doctor::command::DoctorArgs),
+    /// Ask a node on this machine whether it is ready, as a container's health check.
+    Health(health::HealthArgs),
     /// Check a configuration file, or write one from Web3Signer's.
     Config(config::ConfigArgs),
 }
@@ -134,6 +137,7 @@ pub fn main() -> ExitCode {
         Command::Connect(args) => blocking(connect::main(args)),
         Command::Bench(args) => blocking(bench::main(args)),
         Command::Doctor(args) => blocking(doctor::command::main(args)),
+        Command::Health(args) => blocking(health::main(args)),
         Command::Config(args) => config::main(&args),
     };
     ExitCode::from(result.unwrap_or_else(|error| error.report()) as u8)

@@ -117,7 +117,9 @@ impl Sidecar {
             telemetry::describe();
             loops.spawn(prometheus::upkeep());
             let dispatcher = dispatcher.clone();
-            let service = prometheus::service(hosts, options.log_lines_dropped, move || {
+            let probed = dispatcher.clone();
+            let probe = move || probed.nodes.check_any_up();
+            let service = prometheus::service(hosts, options.log_lines_dropped, probe, move || {
                 telemetry::record(&dispatcher.nodes);
                 String::new()
             });

@@ -134,6 +134,12 @@ impl Nodes {
         self.all.get(node).is_some_and(|node| node.down.load(Ordering::Relaxed))
     }
 
+    /// The sidecar's readiness.
+    pub(crate) fn check_any_up(&self) -> Result<(), String> {
+        let is_usable = |node| !self.is_down(node) && !self.pin().is_foreign(node);
+        if (0..self.len()).any(is_usable) { Ok(()) } else { Err("no node of the cluster answers".to_owned()) }
+    }
+
     /// Notes whether a node answers. Returns whether that is a change.
     pub(crate) fn mark(&self, node: usize, down: bool) -> bool {
         self.all.get(node).is_some_and(|node| node.down.swap(down, Ordering::Relaxed) != down)
@@ -161,6 +167,15 @@ mod tests {
         assert!(nodes.mark(1, false));
         assert!(!nodes.prefer(7), "who is not one of us is not preferred");
         assert_eq!(nodes.order(), [1, 2, 0]);
+    }
+
+    #[test]
+    fn the_sidecar_is_ready_while_any_node_answers() {
+        let nodes = nodes(&["https://a:9000", "https://b:9000"]).unwrap();
+        nodes.mark(0, true);
+        assert_eq!(nodes.check_any_up(), Ok(()));
+        nodes.mark(1, true);
+        assert!(nodes.check_any_up().is_err());
     }
 
     #[test]

@@ -1,12 +1,12 @@
 //! `consigner run` and `consigner config check`: the errors for bad configurations.
 
 mod alerts;
-use crate::common;
+mod container;
 mod log;
 mod network;
 mod web3signer;
 
-use crate::common::{consigner, output};
+use crate::common::{self, consigner, output};
 use bytes::Bytes;
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};

@@ -15,9 +15,11 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, COOKIE, HOST, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::Full;
-use rustls::ClientConfig;
+use rustls::{ClientConfig, RootCertStore};
 use tokio::time::timeout;
 
+use crate::tls::TlsError;
+use crate::tls::config::trusting;
 use pool::Pool;
 use url::Target;
 
@@ -52,6 +54,11 @@ impl HttpsClient {
     pub fn new(tls: Arc<ClientConfig>, max_idle_per_host: usize) -> Self {
         let pool = Arc::new(Pool::new(tls, max_idle_per_host));
         Self { pool, follow_redirects: false, answer_bytes_max: RESPONSE_BYTES_MAX }
+    }
+
+    /// A client for `http://` only: it trusts no certificate, and so needs no CA on the machine.
+    pub fn plain(max_idle_per_host: usize) -> Result<Self, TlsError> {
+        Ok(Self::new(trusting(Arc::new(RootCertStore::empty()))?, max_idle_per_host))
     }
 
     /// The longest body of an answer, in bytes (default: 256 MiB); a longer one is [`ClientError::TooLarge`].

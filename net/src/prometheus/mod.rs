@@ -1,4 +1,4 @@
-//! The metrics recorder of the process, and the service behind `GET /metrics`.
+//! The metrics recorder of the process, and the service of the metrics listener.
 
 mod process;
 
@@ -13,10 +13,11 @@ use http_body_util::Full;
 use hyper::body::Incoming;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{PrometheusBuilder, PrometheusHandle};
+use serde_json::json;
 
 use crate::host::HostAllowlist;
 use crate::listener::HttpService;
-use crate::wire::{error_response, response};
+use crate::wire::{error_body, error_response, response};
 
 const UPKEEP_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -49,34 +50,49 @@ pub async fn upkeep() {
     }
 }
 
-/// Serves `GET /metrics` to `hosts`. `before_scrape` sets gauges, and returns the series that the recorder does not hold.
+/// Serves `GET /metrics` to `hosts`, and the probes `/upcheck` and `/ready` to any host: the kubelet sends the pod's
+/// address. `before_scrape` sets gauges, and returns the series that the recorder does not hold.
 pub fn service(
     hosts: HostAllowlist,
     log_lines_dropped: fn() -> u64,
+    readiness: impl Fn() -> Result<(), String> + Send + Sync + 'static,
     before_scrape: impl Fn() -> String + Send + Sync + 'static,
 ) -> impl HttpService {
-    let before_scrape = Arc::new(before_scrape);
-    tower::service_fn(move |request: Request<Incoming>| {
-        let scrape = || render(&before_scrape(), log_lines_dropped());
-        ready(Ok(refusal(&request, &hosts).unwrap_or_else(scrape)))
-    })
+    let answer = Arc::new(move |request: Request<Incoming>| {
+        let is_allowed = hosts.allows(host(&request));
+        match request.uri().path() {
+            "/upcheck" => get(&request, || response(StatusCode::OK, "text/plain; charset=utf-8", "OK".to_owned())),
+            "/ready" => get(&request, || ready_response(readiness(), is_allowed)),
+            _ if !is_allowed => error_response(StatusCode::FORBIDDEN, "Host not authorized."),
+            "/metrics" => get(&request, || render(&before_scrape(), log_lines_dropped())),
+            _ => error_response(StatusCode::NOT_FOUND, "metrics are at /metrics, probes at /ready and /upcheck"),
+        }
+    });
+    tower::service_fn(move |request| ready(Ok(answer(request))))
 }
 
-fn refusal(request: &Request<Incoming>, hosts: &HostAllowlist) -> Option<Response<Full<Bytes>>> {
-    let host = request.headers().get(HOST).and_then(|host| host.to_str().ok());
-    let host = host.or_else(|| request.uri().authority().map(http::uri::Authority::as_str)).unwrap_or_default();
-    if !hosts.allows(host) {
-        return Some(error_response(StatusCode::FORBIDDEN, "Host not authorized."));
+fn host(request: &Request<Incoming>) -> &str {
+    let header = request.headers().get(HOST).and_then(|host| host.to_str().ok());
+    header.or_else(|| request.uri().authority().map(http::uri::Authority::as_str)).unwrap_or_default()
+}
+
+fn get(request: &Request<Incoming>, answer: impl FnOnce() -> Response<Full<Bytes>>) -> Response<Full<Bytes>> {
+    if matches!(*request.method(), Method::GET | Method::HEAD) {
+        return answer();
     }
-    if request.uri().path() != "/metrics" {
-        return Some(error_response(StatusCode::NOT_FOUND, "metrics are at /metrics"));
-    }
-    if !matches!(*request.method(), Method::GET | Method::HEAD) {
-        let mut response = error_response(StatusCode::METHOD_NOT_ALLOWED, "only GET");
-        response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
-        return Some(response);
-    }
-    None
+    let mut response = error_response(StatusCode::METHOD_NOT_ALLOWED, "only GET");
+    response.headers_mut().insert(ALLOW, HeaderValue::from_static("GET, HEAD"));
+    response
+}
+
+/// A reason may name members and key services, so only an allowed host gets it.
+fn ready_response(readiness: Result<(), String>, is_allowed: bool) -> Response<Full<Bytes>> {
+    let Err(reason) = readiness else {
+        return response(StatusCode::OK, "application/json", json!({"ready": true}).to_string());
+    };
+    let reason = if is_allowed { &reason } else { "only a host of metrics.host-allowlist is told why" };
+    let status = StatusCode::SERVICE_UNAVAILABLE;
+    response(status, "application/json", error_body(status, json!({"ready": false, "error": reason})).to_string())
 }
 
 fn render(more_series: &str, log_lines_dropped: u64) -> Response<Full<Bytes>> {

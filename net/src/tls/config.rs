@@ -29,6 +29,11 @@ pub fn anonymous_client(ca: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError
         Some(ca) => certificates::authorities(ca)?.store,
         None => system_roots()?,
     };
+    trusting(roots)
+}
+
+/// Presents no certificate and trusts these roots.
+pub(crate) fn trusting(roots: Arc<RootCertStore>) -> Result<Arc<ClientConfig>, TlsError> {
     let config = ClientConfig::builder_with_provider(provider(TlsVersions::default(), &CipherSuites::default())?)
         .with_protocol_versions(TlsVersions::default().supported())?
         .with_root_certificates(roots)

@@ -14,7 +14,7 @@
 mod alarm;
 pub(crate) mod capture;
 pub(crate) mod certificates;
-mod config;
+pub(crate) mod config;
 pub(crate) mod crl;
 mod error;
 mod expiry;

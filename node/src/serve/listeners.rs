@@ -91,7 +91,10 @@ pub(super) async fn open_listeners(
         let socket =
             binder.socket(ListenerName::Metrics, settings.listen, None, limited_to(METRICS_CONNECTIONS_MAX)).await?;
         let scrape = telemetry::before_scrape(app.clone(), ready.clone(), parts.node_audit.clone(), binder.counters);
-        let service = prometheus::service(settings.host_allowlist.clone(), logging::dropped, scrape);
+        let app = app.clone();
+        let ready = ready.clone();
+        let probe = move || consigner_api::check_ready(&app, &ready);
+        let service = prometheus::service(settings.host_allowlist.clone(), logging::dropped, probe, scrape);
         metrics = Some(RunningListener::spawn(ListenerName::Metrics, socket, service, on_fatal));
     }
     let cluster = app.cluster.clone();

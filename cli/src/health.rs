@@ -1,0 +1,71 @@
+//! `consigner health`: the health check of a container, which has neither a shell nor a client certificate.
+
+use crate::exit::{CommandResult, Exit, failed};
+use crate::output;
+use bytes::Bytes;
+use clap::Args;
+use consigner_net::HttpsClient;
+use consigner_node::config;
+use http::{Method, StatusCode};
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// A node answers without waiting for anything.
+const DEADLINE: Duration = Duration::from_secs(3);
+
+const DEFAULT_URL: &str = "http://127.0.0.1:9002";
+
+/// `consigner health`.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct HealthArgs {
+    /// Configuration file of the node, which names its metrics listener
+    #[arg(long, value_name = "FILE", env = "CONSIGNER_CONFIG")]
+    config: Option<PathBuf>,
+    /// Metrics listener of a node or sidecar, instead of --config [default: http://127.0.0.1:9002]
+    #[arg(long, value_name = "URL")]
+    url: Option<String>,
+    /// Ask only whether the process answers
+    #[arg(long)]
+    live: bool,
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner health --config /etc/consigner/consigner.yaml
+  consigner health --url http://127.0.0.1:9002 --live
+
+Exit codes: 0 ready (with --live: it answers), 1 not, and why.";
+
+/// Runs the command.
+pub async fn main(args: HealthArgs) -> CommandResult {
+    let listener = match (args.url, args.config) {
+        (Some(url), _) => url,
+        (None, Some(file)) => format!("http://{}", metrics_address(&file)?),
+        (None, None) => DEFAULT_URL.to_owned(),
+    };
+    let listener = listener.trim_end_matches('/').trim_end_matches("/metrics");
+    let (path, state) = if args.live { ("upcheck", "live") } else { ("ready", "ready") };
+    let url = format!("{listener}/{path}");
+    let answer = HttpsClient::plain(0)?.request(Method::GET, &url, &[], Bytes::new(), DEADLINE).await?;
+    if answer.status != StatusCode::OK {
+        let body: serde_json::Value = serde_json::from_slice(&answer.body).unwrap_or_default();
+        let reason = body["error"].as_str().map_or_else(|| format!("{url} answers {}", answer.status), str::to_owned);
+        return Err(failed(format!("not {state}: {reason}")));
+    }
+    output::line(state);
+    Ok(Exit::Done)
+}
+
+/// Problems are failures, not usage errors: Docker reserves exit code 2 of a health check.
+fn metrics_address(file: &Path) -> CommandResult<SocketAddr> {
+    let loaded = config::load(file, config::environment(), &[]).map_err(failed)?;
+    let metrics = loaded.config.metrics.ok_or_else(|| {
+        failed(format!("{}: metrics.enabled is false, but health is served on metrics.listen", file.display()))
+    })?;
+    let mut address = metrics.listen;
+    if address.ip().is_unspecified() {
+        address.set_ip(if address.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+    }
+    Ok(address)
+}
