@@ -18,6 +18,7 @@ mod from_web3signer;
 pub mod health;
 pub mod history;
 pub mod keys;
+pub mod manual;
 pub mod output;
 pub mod policy;
 pub mod progress;
@@ -90,6 +91,10 @@ pub enum Command {
     Health(health::HealthArgs),
     /// Check a configuration file, or write one from Web3Signer's.
     Config(config::ConfigArgs),
+    /// Print the script with which a shell completes commands and flags.
+    Completions(manual::CompletionsArgs),
+    /// Write a man page for each command.
+    Man(manual::ManArgs),
 }
 
 impl Cli {
@@ -139,6 +144,8 @@ pub fn main() -> ExitCode {
         Command::Doctor(args) => blocking(doctor::command::main(args)),
         Command::Health(args) => blocking(health::main(args)),
         Command::Config(args) => config::main(&args),
+        Command::Completions(args) => Ok(manual::completions(&args, Cli::command())),
+        Command::Man(args) => manual::man(&args, Cli::command()),
     };
     ExitCode::from(result.unwrap_or_else(|error| error.report()) as u8)
 }
