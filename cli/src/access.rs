@@ -4,6 +4,7 @@ use crate::exit::{CommandResult, usage};
 use crate::output;
 use clap::Args;
 use consigner_api::client::ClusterClient;
+use consigner_api::wire::InitMember;
 use consigner_devnet::deployment::Deployment;
 use consigner_net::ClientTls;
 use consigner_node::config::Problem;
@@ -78,7 +79,7 @@ impl AccessArgs {
     /// Endpoints and certificates. With `use_default`, the default profile counts too.
     pub(super) fn remote(&self, use_default: bool) -> CommandResult<(Vec<String>, ClientTls)> {
         match self.completed(use_default).map_err(usage)? {
-            Profile { endpoints, ca: Some(ca), cert: Some(cert), key: Some(key) } if !endpoints.is_empty() => {
+            Profile { endpoints, ca: Some(ca), cert: Some(cert), key: Some(key), .. } if !endpoints.is_empty() => {
                 Ok((endpoints, ClientTls { cert, key, ca }))
             }
             profile if profile.endpoints.is_empty() => Err(usage(NO_CLUSTER_NAMED)),
@@ -86,9 +87,18 @@ impl AccessArgs {
         }
     }
 
+    /// The first members of the cluster, if a profile names the cluster and lists them.
+    pub(super) fn members(&self) -> CommandResult<Vec<InitMember>> {
+        if self.dir.is_some() {
+            return Ok(Vec::new());
+        }
+        Ok(self.completed(true).map_err(usage)?.members)
+    }
+
     fn completed(&self, use_default: bool) -> Result<Profile, Problem> {
         let Self { endpoint: endpoints, ca, cert, key, profile, .. } = self.clone();
-        Profile { endpoints, ca, cert, key }.complete(profile.as_deref(), use_default, &|name| std::env::var(name).ok())
+        let flags = Profile { endpoints, ca, cert, key, members: Vec::new() };
+        flags.complete(profile.as_deref(), use_default, &|name| std::env::var(name).ok())
     }
 
     /// Prints the value and returns true if `--json` was given.

@@ -231,11 +231,16 @@ impl Answer {
         if self.response.status == StatusCode::OK { Ok(self) } else { Err(self.refusal()) }
     }
 
+    /// Whether the node says that it holds no cluster.
+    pub fn is_from_empty_node(&self) -> bool {
+        Contact::of(&self.response.headers) == Contact::Empty
+    }
+
     /// The answer as an error.
     pub fn refusal(self) -> CallError {
         let mut message = self.message();
         let is_unexplained = matches!(self.response.status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::FORBIDDEN);
-        if is_unexplained && Contact::of(&self.response.headers) == Contact::Empty {
+        if is_unexplained && self.is_from_empty_node() {
             message.push_str(NO_CLUSTER);
         }
         CallError::Status { url: self.url, status: self.response.status, message }

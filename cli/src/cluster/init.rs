@@ -1,45 +1,177 @@
 //! `consigner cluster init`.
 
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, Exit};
-use crate::output;
+use crate::exit::{CommandError, CommandResult, Exit, failed, usage};
+use crate::{durations, output};
 use clap::Args;
-use consigner_api::client::admin;
-use consigner_api::wire::InitMember;
+use consigner_api::client::{self, CallError, ClusterClient, QUICK_TIMEOUT, admin};
+use consigner_api::wire::{ClusterInitialised, ClusterStatus, InitMember, MemberStatus, path};
+use consigner_base::error::one_line;
+use consigner_node::config::profile;
+use http::StatusCode;
+use std::cell::RefCell;
+use std::time::Duration;
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct InitArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// A member: ID,NAME,PEER-HOST:PORT[,API-URL]; once per node
-    #[arg(long = "member", value_name = "MEMBER", required = true, value_parser = member)]
+    /// A member: ID,NAME,PEER-HOST:PORT[,API-URL]; once per node [default: `members` of the profile]
+    #[arg(long = "member", value_name = "MEMBER", value_parser = profile::member)]
     members: Vec<InitMember>,
+    /// Retry this long (90s, 10m) until all endpoints and members answer; succeed if they are a cluster already
+    #[arg(long, value_name = "DURATION", value_parser = durations::seconds)]
+    wait: Option<Duration>,
 }
 
 const EXAMPLES: &str = "Examples:
+  consigner cluster init --profile cluster/admin/profile.yaml --wait 2m
   consigner cluster init --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem \\
     --member 1,node1,node1:9001,https://node1:9000 \\
     --member 2,node2,node2:9001,https://node2:9000 \\
-    --member 3,node3,node3:9001,https://node3:9000";
+    --member 3,node3,node3:9001,https://node3:9000
 
-fn member(text: &str) -> Result<InitMember, String> {
-    let mut parts = text.split(',').map(str::trim);
-    let mut part = |what: &str| parts.next().filter(|part| !part.is_empty()).ok_or(format!("{what} is missing"));
-    let id = part("ID")?.parse().map_err(|_| "ID must be a whole number".to_owned())?;
-    let name = part("NAME")?.to_owned();
-    let peer_addr = part("PEER-HOST:PORT")?.to_owned();
-    let api_url = parts.next().unwrap_or_default().to_owned();
-    if parts.next().is_some() {
-        return Err("more than four parts".to_owned());
-    }
-    Ok(InitMember { id, name, peer_addr, api_url })
+Nothing is formed while an endpoint or a member belongs to a cluster.";
+
+const NO_MEMBERS: &str = "say who the members are: --member ID,NAME,PEER-HOST:PORT[,API-URL] once per node, or \
+    --profile with the profile that `consigner init` wrote";
+
+/// What the nodes hold when the command ends.
+enum Outcome {
+    /// The cluster that this command formed.
+    Formed(ClusterInitialised),
+    /// An earlier cluster, as the node at this URL sees it.
+    Found { url: String, status: ClusterStatus },
 }
 
 pub(super) async fn main(args: &InitArgs) -> CommandResult {
-    let cluster = admin::initialise(&args.access.admin()?, &args.members).await?;
+    let members = if args.members.is_empty() { args.access.members()? } else { args.members.clone() };
+    if members.is_empty() {
+        return Err(usage(NO_MEMBERS));
+    }
+    let client = args.access.admin()?;
+    let outcome = match args.wait {
+        Some(wait) => form_within(wait, &client, &members).await?,
+        None => form_at_once(&client, &members).await?,
+    };
+    let (cluster, state) = match outcome {
+        Outcome::Formed(cluster) => (cluster, "is initialised"),
+        Outcome::Found { url, status } if args.wait.is_some() => {
+            (same_cluster(&client, &url, &status, &members).await?, "was initialised before")
+        }
+        Outcome::Found { url, .. } => {
+            return Err(failed(format!(
+                "{url} already belongs to an initialised cluster, so no other is formed. `consigner cluster status` \
+                 shows it; a node with an empty disk joins by `cluster add` or `cluster replace`"
+            )));
+        }
+    };
     if !args.access.printed_json(&cluster) {
-        output::line(&format!("cluster {} of {} members is initialised", cluster.cluster_id, cluster.members.len()));
+        output::line(&format!("cluster {} of {} members {state}", cluster.cluster_id, cluster.members.len()));
     }
     Ok(Exit::Done)
+}
+
+/// Skips endpoints that do not answer, as every command does.
+async fn form_at_once(client: &ClusterClient, members: &[InitMember]) -> Result<Outcome, CallError> {
+    match existing(client, members).await {
+        Ok(Some(found)) => Ok(found),
+        Ok(None) | Err(_) => admin::initialise(client, members).await.map(Outcome::Formed),
+    }
+}
+
+async fn form_within(wait: Duration, client: &ClusterClient, members: &[InitMember]) -> CommandResult<Outcome> {
+    let said = RefCell::new(String::new());
+    let is_transient = |error: &CallError| {
+        let why = one_line(error);
+        if error.may_pass() && said.replace(why.clone()) != why {
+            output::complain(&format!("waiting: {why}"));
+        }
+        error.may_pass()
+    };
+    client::retry(wait, is_transient, || try_to_form(client, members)).await.map_err(|error| {
+        if !error.may_pass() {
+            return CommandError::from(error);
+        }
+        failed(format!("no cluster after {} s: {}. Start every node, then repeat", wait.as_secs(), one_line(&error)))
+    })
+}
+
+async fn try_to_form(client: &ClusterClient, members: &[InitMember]) -> Result<Outcome, CallError> {
+    if let Some(found) = existing(client, members).await? {
+        return Ok(found);
+    }
+    // Always the same node: only it can finish an attempt that was interrupted.
+    let first = client.only(client.endpoints().first().ok_or(CallError::NoEndpoint)?);
+    match admin::initialise(&first, members).await {
+        // Another run of this command may have been faster.
+        Err(error @ CallError::Status { status: StatusCode::CONFLICT | StatusCode::BAD_REQUEST, .. }) => {
+            existing(client, members).await?.ok_or(error)
+        }
+        formed => formed.map(Outcome::Formed),
+    }
+}
+
+/// Looks for a cluster at all endpoints and members. The node that forms one sees only the members, and only an
+/// endpoint that answers is known to hold none.
+async fn existing(client: &ClusterClient, members: &[InitMember]) -> Result<Option<Outcome>, CallError> {
+    let endpoints = client.endpoints();
+    let others = members.iter().map(|member| &member.api_url).filter(|url| !url.is_empty() && !endpoints.contains(url));
+    let asked = endpoints.iter().chain(others).map(async |url| (url, cluster_at(&client.only(url)).await));
+    let mut unknown = None;
+    for (url, answer) in futures::future::join_all(asked).await {
+        match answer {
+            Ok(Some(status)) => return Ok(Some(Outcome::Found { url: url.clone(), status })),
+            Err(error) if endpoints.contains(url) => unknown = unknown.or(Some(error)),
+            Ok(None) | Err(_) => {}
+        }
+    }
+    unknown.map_or(Ok(None), Err)
+}
+
+async fn cluster_at(node: &ClusterClient) -> Result<Option<ClusterStatus>, CallError> {
+    let answer = node.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?;
+    let status: ClusterStatus = answer.json()?;
+    // Nodes of the first release do not say that they are empty.
+    let has_voters = status.nodes.iter().filter_map(|node| node.status.as_ref()).any(|node| !node.voters.is_empty());
+    Ok((has_voters && !answer.is_from_empty_node()).then_some(status))
+}
+
+/// The cluster that was found, if it is the only one and has all of `members`. It may have grown since it was formed.
+async fn same_cluster(
+    client: &ClusterClient,
+    url: &str,
+    status: &ClusterStatus,
+    members: &[InitMember],
+) -> CommandResult<ClusterInitialised> {
+    let mut endpoints = admin::endpoints(&client.only(url)).await;
+    endpoints.extend(admin::endpoints(client).await.into_iter().filter(|endpoint| endpoint.url != url));
+    if !admin::are_one_cluster(&endpoints) {
+        let each = endpoints.iter().filter_map(|endpoint| Some(format!("\n{}: {}", endpoint.url, endpoint.ids()?)));
+        return Err(failed(format!("the nodes belong to several clusters; keep only one:{}", String::from_iter(each))));
+    }
+    let ids: Vec<u64> = status.nodes.iter().map(|node| node.id).collect();
+    if let Some(stranger) = members.iter().find(|member| !status.nodes.iter().any(|node| is_member(node, member))) {
+        return Err(failed(format!(
+            "{url} already belongs to an initialised cluster of the nodes {ids:?}, and {} at {} is not among them. No \
+             other is formed; `consigner cluster add` adds a node",
+            stranger.name, stranger.peer_addr
+        )));
+    }
+    for MemberStatus { id, error, .. } in &status.nodes {
+        if let Some(why) = error {
+            output::complain(&format!("warning: node {id} takes no part: {why}"));
+        }
+    }
+    let cluster_id = endpoints.into_iter().find_map(|endpoint| endpoint.cluster).unwrap_or_default();
+    Ok(ClusterInitialised { cluster_id, members: ids })
+}
+
+/// A node that replaced another has a new id; of one that is down only the id is known.
+fn is_member(node: &MemberStatus, member: &InitMember) -> bool {
+    match &node.status {
+        Some(status) => status.member.name == member.name && status.member.peer_addr == member.peer_addr,
+        None => node.id == member.id,
+    }
 }

@@ -2,6 +2,7 @@
 
 use super::error::{Origin, Problem};
 use super::tree::{FILE_BYTES_MAX, Tree, Value};
+use consigner_api::wire::InitMember;
 use consigner_rules::nearest::nearest;
 use std::path::{Path, PathBuf};
 
@@ -15,7 +16,7 @@ const KEY: &str = "CONSIGNER_KEY";
 const PROFILE: &str = "CONSIGNER_PROFILE";
 
 /// The keys of a profile file.
-const KEYS: [&str; 4] = ["endpoint", "ca", "cert", "key"];
+const KEYS: [&str; 5] = ["endpoint", "ca", "cert", "key", "members"];
 
 /// The profile that is read when none is named, in the user's configuration directory.
 const DEFAULT_FILE: &str = "profile.yaml";
@@ -34,6 +35,8 @@ pub struct Profile {
     pub cert: Option<PathBuf>,
     /// Its private key.
     pub key: Option<PathBuf>,
+    /// The nodes that `cluster init` makes a cluster of.
+    pub members: Vec<InitMember>,
 }
 
 impl Profile {
@@ -56,12 +59,12 @@ impl Profile {
             None => directory(env).map(|dir| dir.join(DEFAULT_FILE)).filter(|file| use_default && file.exists()),
         };
         let Some(file) = file else { return Ok(self) };
-        let Self { endpoints, ca, cert, key } = Self::read(&file, env)?;
+        let Self { endpoints, ca, cert, key, members } = Self::read(&file, env)?;
         let endpoints = if self.endpoints.is_empty() { endpoints } else { self.endpoints };
-        Ok(Self { endpoints, ca: self.ca.or(ca), cert: self.cert.or(cert), key: self.key.or(key) })
+        Ok(Self { endpoints, ca: self.ca.or(ca), cert: self.cert.or(cert), key: self.key.or(key), members })
     }
 
-    /// The keys that have no value.
+    /// The keys that every command needs and that have no value.
     #[must_use]
     pub fn missing(&self) -> Vec<&'static str> {
         let is_missing = [self.endpoints.is_empty(), self.ca.is_none(), self.cert.is_none(), self.key.is_none()];
@@ -106,6 +109,10 @@ impl Profile {
             "endpoint" => {
                 let text = joined(value).ok_or("must be a URL or a list of URLs, e.g. https://node1.example:9000")?;
                 self.endpoints = endpoints(&text)?;
+                return Ok(());
+            }
+            "members" => {
+                self.members = members(value)?;
                 return Ok(());
             }
             "ca" => &mut self.ca,
@@ -168,6 +175,28 @@ fn joined(value: &Value) -> Option<String> {
         Value::List(items) => Some(items.iter().map(|item| joined(&item.value)).collect::<Option<Vec<_>>>()?.join(",")),
         Value::Map(_) => None,
     }
+}
+
+fn members(value: &Value) -> Result<Vec<InitMember>, String> {
+    let Value::List(items) = value else {
+        return Err("must be a list, each item ID,NAME,PEER-HOST:PORT[,API-URL]".to_owned());
+    };
+    let texts = items.iter().map(|item| joined(&item.value).unwrap_or_default());
+    texts.map(|text| member(&text).map_err(|why| format!("{text:?}: {why}"))).collect()
+}
+
+/// Parses `ID,NAME,PEER-HOST:PORT[,API-URL]`.
+pub fn member(text: &str) -> Result<InitMember, String> {
+    let mut parts = text.split(',').map(str::trim);
+    let mut part = |what: &str| parts.next().filter(|part| !part.is_empty()).ok_or(format!("{what} is missing"));
+    let id = part("ID")?.parse().map_err(|_| "ID must be a whole number".to_owned())?;
+    let name = part("NAME")?.to_owned();
+    let peer_addr = part("PEER-HOST:PORT")?.to_owned();
+    let api_url = parts.next().unwrap_or_default().to_owned();
+    if parts.next().is_some() {
+        return Err("more than four parts".to_owned());
+    }
+    Ok(InitMember { id, name, peer_addr, api_url })
 }
 
 fn endpoints(text: &str) -> Result<Vec<String>, String> {
