@@ -138,9 +138,9 @@ NOW = [
          ("red", 1, "green"), legend="{{ready}} of {{voters}}"),
     stat("Unanswered, 5 min", "Sign requests answered with 503 or 500: missed duties, unless the client asked again in "
          "time. While no node is ready, a balancer passes no request on and nothing is counted.",
-         f"ceil({MISSED} > 0 or {MISSED} and on () {READY}) or vector(-1)", NONE_IS_GOOD, UNKNOWN),
+         f"round({MISSED} > 0 or {MISSED} and on () {READY}) or vector(-1)", NONE_IS_GOOD, UNKNOWN),
     stat("Refused, 5 min", "Sign requests refused by slashing protection, policy or a rate limit, or not understood.",
-         f"ceil({REFUSED} > 0 or {REFUSED} and on () {READY}) or vector(-1)", NONE_IS_GOOD, UNKNOWN),
+         f"round({REFUSED} > 0 or {REFUSED} and on () {READY}) or vector(-1)", NONE_IS_GOOD, UNKNOWN),
     stat("Slowest 1 %, 5 min", "The worst 99th percentile of the time to answer, at any node. An attestation is due "
          "4 s into its slot.",
          f"(max{SLOWEST} and on () {READY}) or vector(-1)",

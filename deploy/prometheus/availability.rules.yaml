@@ -1,4 +1,4 @@
-# Prometheus alerting rules: does each cluster sign? See docs/reference/alerts.md and docs/reference/metrics.md.
+# Prometheus alerting rules: does each cluster sign? See docs/MONITORING.md.
 # Scrape all nodes of a cluster in one job, every 30 s or more often. The job may have any name and hold several clusters.
 groups:
   - name: consigner-availability
@@ -26,27 +26,84 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "No node of cluster {{ or $labels.cluster_id $labels.job }} can sign: every duty is being missed"
-          description: It has no quorum, its keys are closed, or all nodes are down. `consigner cluster status` says which.
+          description: >-
+            No node is ready, or Prometheus reaches none. Every validator misses its duties; nothing slashable is signed.
+            `consigner cluster status` says whether nodes are down, lack a quorum, wait after a start or cannot open their keys.
+            Start the missing nodes on their own disks, never from a snapshot, and never form a second cluster. Follow
+            docs/TROUBLESHOOTING.md. A cluster that was retired fires for an hour after its targets are removed.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignersignsnothing
+      - record: consigner:cluster_voters
+        # A node that is not ready may not know the current members.
+        expr: |
+          max by (job, cluster_id) (
+            consigner_raft_voters * ignoring (cluster_id) group_left (cluster_id) (consigner:node_ready == 1)
+          )
+      - alert: ConsignerNoNodeToSpare
+        # Counts against the members, not the targets: service discovery drops a pod that cannot be scheduled.
+        expr: |
+          sum by (job, cluster_id) (
+            consigner:node_ready unless ignoring (cluster_id, role) consigner_raft_role{role="learner"} == 1
+          ) <= floor((consigner:cluster_voters > 1) / 2) + 1
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "One more failure stops signing in cluster {{ $labels.cluster_id }}"
+          description: >-
+            The ready voters are a bare quorum. The cluster signs, but the next failure or restart can stop every validator.
+            `consigner cluster status` names the voters that are away or not ready, and why. Pause upgrades and maintenance, and
+            bring them back; if a disk is lost, replace its node (docs/OPERATIONS.md#members). A cluster of one node never fires
+            this.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignernonodetospare
+      - alert: ConsignerLeaderFlaps
+        # Outlasts the burst of a rolling restart.
+        expr: |
+          max by (job, cluster_id) (
+            changes(consigner_raft_term[10m]) * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info
+          ) >= 3
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The leader of cluster {{ $labels.cluster_id }} keeps changing"
+          description: >-
+            For a quarter of an hour the leader has changed three times or more in every ten minutes. Each change delays requests,
+            and those that wait longer than `raft.leader-wait` get 503. `consigner cluster status` shows slow writes, long round
+            trips and, under BOOT, nodes that keep restarting. Mend the link, disk or CPU limit of that node, or move the leader
+            away from it with `consigner cluster transfer-leader`.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerleaderflaps
       - alert: ConsignerNodeDown
         expr: up == 0 and ignoring (cluster_id) consigner:node_ready
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} does not answer"
-          description: The others sign as long as they are a majority. Start it, or `consigner cluster replace` it.
+          description: >-
+            Prometheus has not got this node's metrics for a minute. The others sign as long as they are a majority. If `consigner
+            cluster status` shows the node as ready, only the scrape fails: check `metrics.listen`, `metrics.host-allowlist` and
+            the firewall. Otherwise the end of its log says why it stopped. Start it; if its disk is lost, replace it
+            (docs/OPERATIONS.md#members).
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignernodedown
       - alert: ConsignerNodeNotReady
         expr: consigner_ready == 0
         for: 1m
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} runs, but cannot sign"
-          description: Its /ready and `consigner cluster status` say why.
+          description: >-
+            This node has answered 503 on `/ready` for a minute. Balancers and the sidecar avoid it; a client that knows only this
+            node misses its duties. `/ready` and `consigner cluster status` give the reason: no quorum in reach, closed keys, a
+            full disk, or a wait after its start. docs/TROUBLESHOOTING.md has the cure for each.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignernodenotready
       - alert: ConsignerDutiesUnanswered
         expr: sum without (type, outcome) (increase(consigner_sign_requests_total{outcome=~"unavailable|internal"}[5m])) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} answered about {{ $value | printf \"%.0f\" }} sign requests with 503 or 500 in five minutes"
-          description: Unless the client asked again in time, these duties are missed. The node's log has the reason.
+          description: >-
+            The node could not decide some sign requests. Unless the client or the sidecar asked again in time, these duties are
+            missed. Search the node's log for `a duty is not answered`: it gives the reason, such as no leader, a closed key or
+            overload. A few during a failover need no action; if they go on, follow docs/TROUBLESHOOTING.md. A 500 is a bug:
+            please report it.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiesunanswered
       - alert: ConsignerDutiesTooSlow
         # A few are normal: `consigner connect` gives up a try when another node has answered.
         expr: |
@@ -56,52 +113,89 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the sign requests to {{ $labels.instance }} are given up before their answer"
-          description: Look for a slow disk, a bad link or a busy machine in `consigner cluster status`.
+          description: >-
+            Over a tenth of this node's sign requests end before their answer, because the client hangs up or the deadline passes.
+            Those duties are late or missed. `consigner cluster status` shows each node's write time and round trips; also look at
+            the CPU. Mend the slow part, or move the leader to a better node with `consigner cluster transfer-leader`.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiestooslow
       - alert: ConsignerSlashingProtectionRefuses
         expr: increase(consigner_refusals_total[10m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} refused to sign ({{ $labels.reason }})"
-          description: The log names key and client. Look for two validator clients with one key, or one on another network.
+          description: >-
+            A request got 412. That duty is missed and the validator is safe, but something asked for a signature that may be
+            slashable. Search the log for `refused to sign`: it names key and client. Stop the second validator client that uses
+            the key; for `other_chain`, correct the client's network. Refusals are expected for an epoch or two after an import or
+            a restore. Never take the key to another signer to get around one. See docs/TROUBLESHOOTING.md#refused-with-412.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerslashingprotectionrefuses
       - alert: ConsignerDutiesDenied
         expr: sum without (type) (increase(consigner_sign_requests_total{outcome=~"forbidden|too_many"}[10m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} turns sign requests away ({{ $labels.outcome }})"
-          description: The policy, a list of clients or hosts, or a rate limit says no. `consigner audit show` names who and why.
+          description: >-
+            Sign requests got 401, 403 or 421 (`forbidden`) or 429 (`too_many`). If the caller is your validator client, its
+            duties are missed. `consigner audit show --outcome refused` on that node names who and why. Correct the policy,
+            `api.clients`, the allowlist or the rate (docs/ACCESS.md#policy). If the caller is a stranger, close its way to the
+            listener.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiesdenied
       - alert: ConsignerDutiesNotUnderstood
         expr: sum without (type) (increase(consigner_sign_requests_total{outcome=~"unknown_key|malformed"}[10m])) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} is asked for what it cannot sign ({{ $labels.outcome }})"
-          description: The log names key and client. Import the key, or take it out of the client; after a fork, upgrade.
+          description: >-
+            A client asks for a key that the cluster lacks (404), or sends requests that cannot be read (400). Those duties are
+            missed. Search the log for `not signed`: it names key and client. Take a key that has moved away out of the client,
+            and import one that belongs here with its history (docs/KEYS.md#import). If 400 began with a fork or a client upgrade,
+            upgrade the nodes.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiesnotunderstood
       - alert: ConsignerUnknownFork
         expr: increase(consigner_unknown_fork_requests_total[1h]) > 0
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refuses duties of a fork that it does not know"
-          description: The log names network and fork version. Upgrade, or give the nodes a network file that has the fork.
+          description: >-
+            A client names a fork version that the node's network lacks, and gets 400. After a fork, that stops all of its
+            validators. The log names network and fork version. If the client is on the right network, upgrade the nodes one by
+            one, or give them a network file that has the fork (docs/OPERATIONS.md#the-network).
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerunknownfork
       - alert: ConsignerValidatorsIdle
-        expr: max by (job, cluster_id) (consigner_validators_idle * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info) > 0
+        # A node that is cut off sees no attestations.
+        expr: min by (job, cluster_id) (consigner_validators_idle * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info) > 0
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} validators of cluster {{ $labels.cluster_id }} have not signed lately"
-          description: consigner_validator_idle names them. Look at their validator client and its way to the nodes.
+          description: >-
+            These validators have not attested for 3 epochs, and active ones are penalised in every epoch. `consigner keys list
+            --idle` names them, with a reason (docs/KEYS.md#idle-validators). If no other alert fires, their requests do not
+            arrive: check the validator client, its beacon node and its way to the nodes. Keys that await activation or have
+            exited count too; delete those that have exited.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignervalidatorsidle
       - alert: ConsignerSealerDown
         expr: consigner_sealer_up == 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot open keys with {{ $labels.sealer }}: after a restart it would sign nothing"
-          description: Open keys go on signing. Restart no node until it is mended; `consigner cluster status` has the error.
+          description: >-
+            The node's test of its KMS, Vault or key file has failed for five minutes. Open keys go on signing, but a node that
+            restarts cannot open them, so restart none. `consigner cluster status` has the error. Unseal Vault, or restore the
+            node's rights, credentials or key file (docs/KEYS.md#common-errors). The node retries by itself.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignersealerdown
       - alert: ConsignerKeysClosed
         expr: consigner_keys_closed > 0
         for: 5m
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} cannot open {{ $value }} keys and does not sign with them"
-          description: "`consigner cluster status` names the master key that it lacks."
+          description: >-
+            The node answers 503 for keys that it cannot open. If other nodes have them open, the sidecar gets the signature
+            there; a balancer may not. `consigner cluster status` names the master key or sealer that the node lacks. Configure it
+            as on the others (docs/KEYS.md#common-errors), and restart no node that still has the keys open.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerkeysclosed
       - alert: ConsignerDiskRefused
         expr: |
           increase(consigner_peer_boot_refusals_total{reason=~"wiped|older|copied|put_back|rolled_back"}[15m]) > 0
@@ -109,7 +203,12 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "{{ $labels.instance }} refused a node whose disk was wiped, copied or put back"
-          description: Its log names the node. That node needs an empty disk, a new id and `consigner cluster replace`.
+          description: >-
+            A node started on a disk that lacks what it once acknowledged. It is kept out, because it could help to sign twice, so
+            the cluster has one voter fewer. The log of the refusing node names it. Stop it and whatever restores its disk, and
+            replace it with an empty disk and a new id (docs/OPERATIONS.md#members). If most disks went back, see
+            docs/OPERATIONS.md#restore.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdiskrefused
       - alert: ConsignerClockWrong
         # Against the clock of Prometheus, which stamps the scrape.
         expr: abs(consigner_clock_seconds - timestamp(consigner_clock_seconds)) > 2
@@ -117,10 +216,18 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off that of Prometheus"
-          description: Floors, policies and certificates go by it. Mend the time synchronisation.
+          description: >-
+            The clocks of this node and of Prometheus are over 2 s apart. Slashing protection does not depend on time, but floors,
+            `future-slots`, tokens and certificates do: a wrong clock can refuse good duties. If all nodes fire, suspect the clock
+            of Prometheus. `consigner doctor` compares the nodes' clocks. Mend the time synchronisation.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerclockwrong
       - alert: ConsignerLogLinesDropped
         expr: increase(consigner_log_lines_dropped_total[15m]) > 0
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} drops log lines: its standard error is stalled or full"
-          description: Signing goes on. Look at journald, the log driver or the disk of the log.
+          description: >-
+            Whatever reads the node's standard error does not keep up, and the oldest lines are lost. Signing and the audit log go
+            on. Look at journald, the container's log driver or the disk of the log, and set `log.level` back to `info` if it is
+            `debug` or `trace`.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerloglinesdropped

@@ -1,5 +1,4 @@
-# Prometheus alerting rules for the links between nodes. See docs/reference/metrics.md, and docs/AVAILABILITY.md
-# ("Distance") for the limits.
+# Prometheus alerting rules for the links between nodes. See docs/MONITORING.md.
 groups:
   - name: consigner-links
     rules:
@@ -9,11 +8,19 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The round trip from {{ $labels.instance }} to node {{ $labels.node }} takes {{ $value | humanizeDuration }}"
-          description: Requests that need this link may fail.
+          description: >-
+            The round trip between two nodes is above the 300 ms that the timers are made for. Signatures that need this link are
+            late, and may fail. `consigner cluster status` shows all round trips; a starved CPU lengthens them too. Mend the
+            route, or move the node closer (docs/AVAILABILITY.md#distance).
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerpeertoofar
       - alert: ConsignerPeerLosesProbes
         expr: avg_over_time(consigner_peer_probe_loss_ratio[2m]) > 0.25
         for: 2m
         labels: {severity: warning}
         annotations:
           summary: "{{ $value | humanizePercentage }} of the probes from {{ $labels.instance }} to node {{ $labels.node }} are lost or late"
-          description: Look for packet loss, or a node that is down or overloaded.
+          description: >-
+            Over a quarter of the probes between two nodes get no answer in time. Signing goes on while a quorum has good links.
+            If all nodes say this of one peer, it is down or overloaded: see `consigner cluster status`. If only one pair does,
+            look for packet loss or a firewall rule on the peer port.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerpeerlosesprobes

@@ -80,7 +80,9 @@ tests:
       - {series: 'consigner_unknown_fork_requests_total{instance="good"}', values: 0x25}
       - {series: 'consigner_validators_idle{instance="bad"}', values: 0x4 2x20}
       - {series: 'consigner_validators_idle{instance="good"}', values: 0x25}
+      - {series: 'consigner_validators_idle{instance="good-but-cut-off"}', values: 0x4 9x20}
       - {series: 'consigner_cluster_info{instance="bad",cluster_id="a"}', values: 1x25}
+      - {series: 'consigner_cluster_info{instance="good-but-cut-off",cluster_id="b"}', values: 1x25}
       - {series: 'consigner_cluster_info{instance="good",cluster_id="b"}', values: 1x25}
     promql_expr_test:
       - eval_time: 4m
@@ -97,3 +99,44 @@ tests:
           - {labels: '{alertname="ConsignerDutiesTooSlow", instance="bad"}', value: 1}
           - {labels: '{alertname="ConsignerUnknownFork", instance="bad"}', value: 1}
           - {labels: '{alertname="ConsignerValidatorsIdle", cluster_id="a"}', value: 1}
+  - name: one leader changes every two minutes, another during a rolling restart of five nodes
+    interval: 1m
+    input_series:
+      - {series: 'consigner_raft_term{instance="bad"}', values: 1x4 2 2 3 3 4 4 5 5 6 6 7 7 8 8 9 9 10 10 11 11 12 12 13x20}
+      - {series: 'consigner_raft_term{instance="good"}', values: 1x4 2 3 4 5 6x40}
+      - {series: 'consigner_cluster_info{instance="bad",cluster_id="a"}', values: 1x50}
+      - {series: 'consigner_cluster_info{instance="good",cluster_id="b"}', values: 1x50}
+    promql_expr_test:
+      - eval_time: 15m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 25m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ConsignerLeaderFlaps", cluster_id="a"}', value: 1}
+      - eval_time: 40m
+        expr: *firing
+        exp_samples: []
+  - name: a single node has nothing to spare by design, and a learner is no spare
+    interval: 1m
+    input_series:
+      - {series: 'consigner_ready{instance="single"}', values: 1x20}
+      - {series: 'consigner_raft_voters{instance="single"}', values: 1x20}
+      - {series: 'consigner_cluster_info{instance="single",cluster_id="a"}', values: 1x20}
+      - {series: 'consigner_ready{instance="b1"}', values: 1x20}
+      - {series: 'consigner_raft_voters{instance="b1"}', values: 3x20}
+      - {series: 'consigner_raft_role{instance="b1",role="learner"}', values: 0x20}
+      - {series: 'consigner_cluster_info{instance="b1",cluster_id="b"}', values: 1x20}
+      - {series: 'consigner_ready{instance="b2"}', values: 1x20}
+      - {series: 'consigner_raft_voters{instance="b2"}', values: 3x20}
+      - {series: 'consigner_raft_role{instance="b2",role="learner"}', values: 0x20}
+      - {series: 'consigner_cluster_info{instance="b2",cluster_id="b"}', values: 1x20}
+      - {series: 'consigner_ready{instance="learner"}', values: 1x20}
+      - {series: 'consigner_raft_voters{instance="learner"}', values: 3x20}
+      - {series: 'consigner_raft_role{instance="learner",role="learner"}', values: 1x20}
+      - {series: 'consigner_cluster_info{instance="learner",cluster_id="b"}', values: 1x20}
+    promql_expr_test:
+      - eval_time: 15m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ConsignerNoNodeToSpare", cluster_id="b"}', value: 1}

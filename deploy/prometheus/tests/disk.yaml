@@ -13,6 +13,9 @@ tests:
       - {series: 'consigner_log_segments{instance="good"}', values: 20x30}
       - {series: 'consigner_outbox_rows{instance="bad"}', values: 1e6+1e4x30}
       - {series: 'consigner_outbox_rows{instance="good"}', values: 2e6-1e4x30}
+      - {series: 'consigner_archive_state{instance="bad"}', values: 0x30}
+      - {series: 'consigner_archive_state{instance="good"}', values: 0x30}
+      - {series: 'consigner_outbox_rows{instance="good-without-postgres"}', values: 2e6+1e4x30}
     promql_expr_test:
       - eval_time: 10m
         expr: &firing 'count by (alertname, instance) (ALERTS{alertstate="firing"})'
