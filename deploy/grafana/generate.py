@@ -289,17 +289,17 @@ def layout():
 
 def main():
     """Prints a panel to a line, so that a diff shows which ones changed."""
-    clusters = "label_values(consigner_cluster_info, cluster_id)"
     head = {
         "uid": "consigner", "title": "Consigner", "description": "Does the cluster sign, and if not, why?",
         "tags": ["consigner"], "schemaVersion": 39, "editable": True, "graphTooltip": 1, "refresh": "30s",
         "time": {"from": "now-3h", "to": "now"},
         "links": [{"type": "link", "title": "A validator does not sign", "icon": "doc", "targetBlank": True,
+                   "asDropdown": False, "includeVars": False, "keepTime": False, "tags": [], "tooltip": "",
                    "url": "https://github.com/consigner/consigner/blob/main/docs/TROUBLESHOOTING.md"}],
         "templating": {"list": [
             {"type": "datasource", "name": "datasource", "label": "Data source", "query": "prometheus", "refresh": 1},
-            {"type": "query", "name": "cluster", "label": "Cluster", "datasource": SOURCE, "query": clusters,
-             "definition": clusters, "refresh": 2, "sort": 1},
+            {"type": "query", "name": "cluster", "label": "Cluster", "datasource": SOURCE, "refresh": 2, "sort": 1,
+             "query": "label_values(consigner_cluster_info, cluster_id)"},
         ]},
     }
     panels = [json.dumps({"id": number, **each}) for number, each in enumerate(layout(), 1)]
