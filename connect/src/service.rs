@@ -48,7 +48,8 @@ const IN_FLIGHT_MAX: usize = 256;
 
 /// The request headers that are forwarded. Not `Authorization`: the sidecar has its own. Not `User-Agent`, by which a
 /// follower would choose to redirect: it should hold the request through an election instead.
-const PASSED_ON: [HeaderName; 2] = [ACCEPT, CONTENT_TYPE];
+const PASSED_ON: [HeaderName; 4] =
+    [ACCEPT, CONTENT_TYPE, HeaderName::from_static("traceparent"), HeaderName::from_static("tracestate")];
 
 /// The response headers that are passed back.
 const PASSED_BACK: [HeaderName; 4] = [CONTENT_TYPE, RETRY_AFTER, ALLOW, CACHE_CONTROL];

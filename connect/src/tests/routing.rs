@@ -22,6 +22,8 @@ async fn what_passes_arrives_as_the_cluster_expects_it() {
         ("content-type", "application/json"),
         ("authorization", "Bearer x"),
         ("cookie", "a=b"),
+        ("traceparent", "00-1-2-01"),
+        ("tracestate", "a=1"),
         ("user-agent", "Go-http-client/1.1"),
         ("connection", "keep-alive"),
         ("host", "localhost:9900"),
@@ -39,6 +41,8 @@ async fn what_passes_arrives_as_the_cluster_expects_it() {
     assert_eq!(text("content-type").as_deref(), Some("application/json"));
     assert_eq!(text("host").as_deref(), node.url.strip_prefix("https://"));
     assert!(text("user-agent").unwrap().starts_with("consigner-connect/"));
+    assert_eq!(text("traceparent").as_deref(), Some("00-1-2-01"));
+    assert_eq!(text("tracestate").as_deref(), Some("a=1"));
     assert_eq!((text("authorization"), text("cookie")), (None, None));
 
     let answer = world.get(&sidecar, "/api/v1/eth2/publicKeys").await;
