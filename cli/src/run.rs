@@ -126,8 +126,10 @@ pub fn main(args: &RunArgs) -> CommandResult {
         return Ok(super::config::check(&settings, &user, false, false));
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    // Installed first, because loaders set gauges.
-    consigner_net::prometheus::recorder();
+    // Installed first, because loaders set gauges. Without it nothing is recorded.
+    if config::resolve(&settings).is_ok_and(|loaded| loaded.config.metrics.is_some()) {
+        consigner_net::prometheus::recorder();
+    }
     let loading = async {
         // A SIGHUP during startup must not end the process.
         let _hangup = tokio::signal::unix::signal(SignalKind::hangup());

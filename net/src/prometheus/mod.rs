@@ -27,9 +27,10 @@ const QUANTILES: [f64; 9] = [0.0, 0.2, 0.5, 0.8, 0.9, 0.95, 0.99, 0.999, 1.0];
 const LOG_DROPPED: &str = "consigner_log_lines_dropped_total";
 const CLOCK: &str = "consigner_clock_seconds";
 
+static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
+
 /// Installs the recorder unless it is installed: there is one per process, also when tests run several nodes in one.
 pub fn recorder() -> &'static PrometheusHandle {
-    static RECORDER: OnceLock<PrometheusHandle> = OnceLock::new();
     RECORDER.get_or_init(|| {
         process::note_start();
         // Only an empty list is refused.
@@ -46,7 +47,9 @@ pub fn recorder() -> &'static PrometheusHandle {
 pub async fn upkeep() {
     loop {
         tokio::time::sleep(UPKEEP_INTERVAL).await;
-        recorder().run_upkeep();
+        if let Some(recorder) = RECORDER.get() {
+            recorder.run_upkeep();
+        }
     }
 }
 

@@ -30,7 +30,6 @@ pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<
     let mut terminate = catch(SignalKind::terminate())?;
     let mut interrupt = catch(SignalKind::interrupt())?;
     let mut hangup = catch(SignalKind::hangup())?;
-    consigner_net::prometheus::recorder();
     let node = Node::start(prepared, exit_on_fatal()).await?;
     let mut parent_gone = pin!(stdin_end(stop_with_stdin));
     let why = loop {
