@@ -7,6 +7,7 @@ use crate::audit::line::AuditError;
 use crate::json::Json;
 use axum::response::{IntoResponse, Response};
 use consigner_base::error::one_line;
+use consigner_base::trace::{self, Record};
 use consigner_keys::SignError;
 use consigner_net::wire::error_body;
 use consigner_net::{BodyError, HostProblem};
@@ -141,6 +142,17 @@ impl ApiError {
         }
     }
 
+    /// Notes this answer in the request's span. What did not parse may be quoted, so that reason is left out.
+    fn describe(&self, record: &mut Record) {
+        record.text("consigner.outcome", self.outcome());
+        if self.is_our_failure() {
+            record.text("error.type", self.status().as_str().to_owned());
+            record.fail(self);
+        } else if !matches!(self, Self::BadRequest(_)) {
+            record.text("consigner.reason", self.to_string());
+        }
+    }
+
     fn body(&self) -> Value {
         if let Self::Host(problem @ HostProblem::NotAllowed(_)) = self {
             // Tools look for Web3Signer's message.
@@ -168,6 +180,7 @@ impl IntoResponse for ApiError {
             tracing::error!(error = ?self, "the leader's advertised API URL is not usable");
             return Self::Internal.into_response();
         }
+        trace::annotate(|record| self.describe(record));
         let retry_after = if let Self::TooMany { seconds, .. } = &self {
             Some(HeaderValue::from(*seconds))
         } else {

@@ -1,4 +1,4 @@
-//! Utilities shared by all crates: reading user-supplied files, time, retries, errors and output.
+//! Utilities shared by all crates: reading user-supplied files, time, retries, errors, output and spans.
 
 pub mod backoff;
 pub mod error;
@@ -7,3 +7,4 @@ pub mod output;
 pub mod pem;
 pub mod text;
 pub mod time;
+pub mod trace;

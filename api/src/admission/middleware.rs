@@ -11,6 +11,7 @@ use super::recent::Purpose;
 use crate::app::ListenerState;
 use crate::audit::{AuditRateLimit, Auditor, Operation};
 use crate::error::ApiError;
+use crate::eth2::trace::{self, SIGN};
 use crate::health;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
@@ -26,9 +27,6 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
-
-/// Part of the path of every sign request. Hosts are checked before a route is chosen.
-const SIGN: &str = "/eth2/sign/";
 
 /// The state of the checks that run before routing.
 pub(crate) struct Admission {
@@ -93,7 +91,7 @@ impl Admission {
 /// The outermost step: passes a request on to the router, or answers in its place.
 pub(crate) async fn admit(State(admission): State<Arc<Admission>>, request: Request, next: Next) -> Response {
     let is_admin = request.uri().path().starts_with("/admin/");
-    let mut response = answer(&admission, request, next).await;
+    let mut response = trace::begin(&request).around(answer(&admission, request, next), trace::answered).await;
     if let Some(shared) = &admission.shared {
         instance::name(&shared.app, response.headers_mut());
         if is_admin {

@@ -1,13 +1,15 @@
-//! Metrics, log lines and audit records of one sign request. None holds a body, a refused root or a signature.
+//! Metrics, log lines, audit records and span of one sign request. None holds a body, a refused root or a signature.
 //!
 //! The audit records every block, exit, deposit and registration, one in N other signatures, and every refusal. A client
 //! can cause all of these at will, so records and log lines are rate-limited. Nothing here waits for a disk.
 
+use super::trace;
 use crate::admission::Client;
 use crate::app::ListenerState;
 use crate::audit::{AuditRateLimit, Event, Operation, Outcome};
 use crate::error::ApiError;
 use crate::metrics;
+use consigner_base::trace::annotate;
 use consigner_rules::{PublicKey, SignPermit, SignRequest, SigningType};
 use std::time::Instant;
 
@@ -27,12 +29,17 @@ pub(super) struct SignAttempt<'a> {
 impl<'a> SignAttempt<'a> {
     pub(super) fn begin(client: &'a Client, key: PublicKey) -> Self {
         let started = Instant::now();
+        annotate(|record| {
+            record.text("consigner.client", client.name.clone());
+            record.text("consigner.public_key", key.to_string());
+        });
         Self { client, key, started, signing_type: None, asked: None, log_index: None, is_answered: false }
     }
 
     /// The body was parsed.
-    pub(super) const fn parsed(&mut self, request: &SignRequest) {
+    pub(super) fn parsed(&mut self, request: &SignRequest) {
         self.signing_type = Some(request.signing_type);
+        annotate(|record| trace::parsed(record, request));
     }
 
     /// The cluster is asked for its verdict.

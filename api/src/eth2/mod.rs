@@ -4,3 +4,4 @@ mod attempt;
 mod identifier;
 pub(crate) mod list;
 pub(crate) mod sign;
+pub(crate) mod trace;

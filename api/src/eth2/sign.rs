@@ -4,7 +4,7 @@
 //! and only then a signature. As in Web3Signer, the request's `Content-Type` is ignored.
 
 use super::attempt::{SignAttempt, not_admitted};
-use super::identifier;
+use super::{identifier, trace};
 use crate::accept::{self, Format};
 use crate::admission::path::OriginalTarget;
 use crate::admission::{BodyLimits, Client, read_body};
@@ -17,6 +17,7 @@ use crate::{follow, metrics};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse as _, Response};
+use consigner_base::trace::{Kind, Span};
 use consigner_net::BufferedBody;
 use consigner_raft::{Release, Routing};
 use consigner_rules::message::Priority;
@@ -80,7 +81,8 @@ async fn sign(
     let share = if app.cluster.read(|state| admit(state)).is_ok() { priority } else { Priority::Others };
     let _slot = or_shed(client.shared.sign_requests.of(share), label(share))?;
     attempt.asks();
-    let permit = app.cluster.authorize(request, &client.name, routing, &admit).await?;
+    let authorize = app.cluster.authorize(request, &client.name, routing, &admit);
+    let permit = Span::child("authorize", Kind::Internal).around(authorize, trace::authorized).await?;
     attempt.permitted(&permit);
     let signature = app.keyring.sign_with(permit, urgency(priority)).await?;
     // The process may have been frozen meanwhile, and a deletion (S6) or a revocation (S9) acknowledged because this

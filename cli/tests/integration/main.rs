@@ -30,3 +30,4 @@ mod restore_archive;
 mod run;
 mod sealers;
 mod tls_reload;
+mod traces;

@@ -11,6 +11,7 @@ use crate::bls::SecretKey;
 use crate::root_cache::{HASHED_ROOTS_DEFAULT, RootCache};
 use crate::sealing::{PlainDataKey, unseal};
 use consigner_base::error::Error;
+use consigner_base::trace::{Kind, Span};
 use consigner_rules::SignPermit;
 use consigner_rules::command::SealedKey;
 use consigner_rules::primitives::{ClusterId, PublicKey, Signature};
@@ -90,7 +91,8 @@ impl Keyring {
     pub async fn sign_with(&self, permit: SignPermit, urgency: SignPriority) -> Result<Signature, SignError> {
         let hold = self.keys.hold(permit.public_key()).ok_or(SignError::UnknownKey)?;
         let (reply, answer) = oneshot::channel();
-        self.pool.submit(SignJob { permit, hold: hold.clone(), reply }, urgency)?;
+        let span = Span::child("sign", Kind::Internal);
+        self.pool.submit(SignJob { permit, hold: hold.clone(), reply, span }, urgency)?;
         let answer = answer.await;
         // A signature of a key that was removed meanwhile is dropped here, not handed out. `remove` waits for
         // `hold`, which lives until this call has ended.

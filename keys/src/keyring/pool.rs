@@ -6,6 +6,7 @@ use super::SignError;
 use super::store::KeyGuard;
 use crate::bls;
 use crate::root_cache::RootCache;
+use consigner_base::trace::{Record, Span};
 use consigner_rules::{SignPermit, Signature};
 use std::collections::VecDeque;
 use std::io;
@@ -30,6 +31,7 @@ pub(super) struct SignJob {
     pub(super) permit: SignPermit,
     pub(super) hold: KeyGuard,
     pub(super) reply: oneshot::Sender<Result<Signature, SignError>>,
+    pub(super) span: Span,
 }
 
 pub(super) struct Pool {
@@ -133,8 +135,14 @@ impl Queue {
             if work.reply.is_closed() || work.hold.is_removed() {
                 continue;
             }
-            let SignJob { permit, hold, reply } = work;
+            let SignJob { permit, hold, reply, mut span } = work;
+            span.annotate(note_dequeued);
             let answer = sign(&permit, &hold, roots);
+            span.end(|record| {
+                if let Err(error) = &answer {
+                    record.fail(error);
+                }
+            });
             // Release the key before replying; the caller has its own guard.
             drop(hold);
             // The caller may have left meanwhile; its signature is dropped.
@@ -158,6 +166,12 @@ impl Queue {
     fn lock(&self) -> MutexGuard<'_, QueueState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn note_dequeued(record: &mut Record) {
+    let queued = record.start.elapsed().unwrap_or_default();
+    record.number("consigner.queued_microseconds", u64::try_from(queued.as_micros()).unwrap_or(u64::MAX));
+    record.text("thread.name", thread::current().name().unwrap_or_default().to_owned());
 }
 
 fn sign(permit: &SignPermit, hold: &KeyGuard, roots: &RootCache) -> Result<Signature, SignError> {

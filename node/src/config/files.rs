@@ -146,6 +146,10 @@ impl Config {
         if let Some(keymanager) = &self.keymanager {
             files.add("keymanager.token-file", &keymanager.token_file, SECRET);
         }
+        if let Some(traces) = &self.traces {
+            files.add("traces.ca", &traces.ca, Kind::Public);
+            files.add("traces.headers-file", &traces.headers_file, SECRET);
+        }
         if let Some(local) = &self.keys.sealer.local {
             let (key, file) = match &local.secret {
                 LocalSecret::KeyFile(file) => ("keys.sealer.local.key-file", file),

@@ -42,6 +42,10 @@ pub enum Form {
     Url,
     /// `https://HOST[:PORT]/PATH`; `http://` to this machine only.
     Link,
+    /// `http[s]://HOST[:PORT][/PATH]`.
+    Collector,
+    /// A number from 0 to 1.
+    Ratio,
     /// A list of addresses and networks, or `*`.
     Addresses,
     /// A list of addresses and networks of balancers.
@@ -97,6 +101,8 @@ impl Form {
             Self::Link => {
                 "https://HOST[:PORT]/PATH, e.g. https://idp.example/keys; http:// to this machine only".into()
             }
+            Self::Collector => "http:// or https://HOST[:PORT][/PATH], e.g. http://collector.example:4318".into(),
+            Self::Ratio => "a number from 0 to 1, e.g. 0.05".into(),
             Self::Addresses => "a list of addresses and networks, e.g. 10.0.0.0/8, or \"*\" alone".into(),
             Self::Balancers => "a list of addresses and networks, e.g. 10.0.0.5".into(),
             Self::Bytes => "an amount of memory with a unit KiB, MiB or GiB, e.g. 512MiB".into(),

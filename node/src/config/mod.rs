@@ -27,6 +27,7 @@ pub mod settings;
 pub mod source;
 #[cfg(test)]
 pub(crate) mod tests;
+mod traces;
 pub mod tree;
 pub mod values;
 mod vault;
@@ -41,6 +42,7 @@ pub use node::{Config, DiskConfig, ImportConfig, KeysConfig, LogConfig, LogForma
 pub use sealer::SealerConfig;
 pub use settings::{FlagValue, Settings};
 pub use source::{DecryptConfig, SourceConfig};
+pub use traces::TracesConfig;
 pub use tree::FILE_BYTES_MAX;
 
 use std::path::Path;

@@ -9,6 +9,7 @@ use super::resolve::Resolver;
 use super::sealer::SealerConfig;
 use super::settings::Settings;
 use super::source::{DecryptConfig, SourceConfig};
+use super::traces::TracesConfig;
 use super::values;
 use consigner_api::Limits;
 use consigner_keys::source::LoosePermissions;
@@ -68,6 +69,8 @@ pub struct Config {
     pub archive: ArchiveConfig,
     /// Log level and format.
     pub log: LogConfig,
+    /// The export of traces, if it is on.
+    pub traces: Option<TracesConfig>,
     /// Raft's timers.
     pub raft: Timing,
     /// Whether this node leads whenever it can.
@@ -237,6 +240,7 @@ impl Resolver<'_> {
                 level: self.word("log.level").unwrap_or_default().to_owned(),
                 format: if self.word("log.format") == Some("json") { LogFormat::Json } else { LogFormat::Text },
             },
+            traces: self.traces(),
             raft: self.timing(),
             oauth: self.oauth(),
             limits: self.limits(),

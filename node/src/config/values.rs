@@ -15,6 +15,11 @@ pub fn number(text: &str, least: u64) -> Option<u64> {
     text.parse().ok().filter(|number| *number >= least)
 }
 
+/// A number from 0 to 1.
+pub fn ratio(text: &str) -> Option<f64> {
+    text.parse().ok().filter(|ratio| (0.0..=1.0).contains(ratio))
+}
+
 /// Seconds since 1970, written as such or as a date.
 pub fn date(text: &str) -> Option<u64> {
     number(text, 1).or_else(|| Some(consigner_base::time::parse(text)? / 1000).filter(|seconds| *seconds > 0))

@@ -8,6 +8,7 @@ use super::preflight::Secrets;
 use super::readiness::Readiness;
 use super::reload::{OnRequest, Reload};
 use super::token::TokenFile;
+use super::traces::Traces;
 use super::{join_token, key_feed, network};
 use crate::config::{ApiConfig, ArchiveConfig, Config, DiskConfig, ListenerName};
 use consigner_api::audit::Auditor;
@@ -23,7 +24,7 @@ use std::sync::Arc;
 
 impl Parts {
     pub(super) async fn new(config: &Config, secrets: Secrets) -> Result<Self> {
-        let Secrets { certificates, sealers, token, oauth } = secrets;
+        let Secrets { certificates, sealers, token, oauth, collector } = secrets;
         let listener_tls = certificates.listeners;
         let peer_tls = certificates.outgoing;
         for sealer in sealers.iter() {
@@ -35,6 +36,7 @@ impl Parts {
         let decrypt = Arc::new(DecryptPool::new(decrypt.threads, decrypt.memory_max));
         let address_rules = ListenerRules::new(config);
         let (audit, node_audit) = open_audit(config).await?;
+        let traces = collector.map(|collector| Traces::start(config, collector)).transpose().context("traces")?;
         Ok(Self {
             keyring,
             key_loader,
@@ -46,6 +48,7 @@ impl Parts {
             address_rules,
             token,
             oauth,
+            traces,
         })
     }
 }

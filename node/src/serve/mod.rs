@@ -30,6 +30,7 @@ pub mod sources;
 mod stop;
 mod telemetry;
 pub mod token;
+mod traces;
 
 use crate::config::Config;
 use assembly::{app, cluster_options, key_floor};
@@ -39,6 +40,7 @@ use consigner_base::error::{Context as _, Result};
 use consigner_keys::Keyring;
 use consigner_raft::Cluster;
 use consigner_rules::command::ClusterIdentity;
+use futures::future::OptionFuture;
 use listeners::{Listeners, RunningListener, open_listeners};
 use parts::Parts;
 use pid_file::PidFile;
@@ -49,6 +51,7 @@ use sources::Sources;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
+use traces::Traces;
 
 pub use parts::OnFatal;
 pub use stop::until_stopped;
@@ -77,6 +80,7 @@ pub struct Node {
     metrics: Option<RunningListener>,
     reload: Arc<Reload>,
     audit: Option<Arc<NodeAudit>>,
+    traces: Option<Traces>,
     background: CancellationToken,
     /// How long balancers have to notice that it stops.
     drain_delay: Duration,
@@ -148,6 +152,7 @@ impl Node {
             metrics,
             reload,
             audit: parts.node_audit,
+            traces: parts.traces,
             background,
             drain_delay: config.api.drain_delay,
             _pid_file: pid_file,
@@ -185,7 +190,8 @@ impl Node {
         if let Some(audit) = &self.audit {
             let _best_effort = audit.clone().anchor_now(&self.cluster, LAST_ANCHOR).await;
         }
-        self.cluster.shutdown(CLUSTER_STOP).await;
+        // Concurrently, so that a slow collector does not use up the deadline of the stop.
+        tokio::join!(self.cluster.shutdown(CLUSTER_STOP), OptionFuture::from(self.traces.map(Traces::flush)));
         self.peer.stop().await;
         if let Some(metrics) = self.metrics {
             metrics.stop().await;

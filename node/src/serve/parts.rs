@@ -3,6 +3,7 @@
 use super::address_rules::ListenerRules;
 use super::audit::NodeAudit;
 use super::token::TokenFile;
+use super::traces::Traces;
 use crate::config::ListenerName;
 use consigner_api::audit::Auditor;
 use consigner_keys::{DecryptPool, KeyLoader, Keyring};
@@ -33,4 +34,6 @@ pub(super) struct Parts {
     pub token: Option<TokenFile>,
     /// The verifier of access tokens.
     pub oauth: Option<Arc<TokenVerifier>>,
+    /// The export of traces, if it is on.
+    pub traces: Option<Traces>,
 }

@@ -174,9 +174,22 @@ impl Links {
         question: &Q,
         deadline: Duration,
     ) -> Result<(A, Option<Arc<PeerCertificate>>), CallError> {
+        self.call_with(None, number, (node, member), path, question, deadline).await
+    }
+
+    /// Like [`Links::call_numbered`], with one more header.
+    pub async fn call_with<Q: Serialize, A: DeserializeOwned>(
+        self: &Arc<Self>,
+        header: Option<(HeaderName, HeaderValue)>,
+        number: u64,
+        (node, member): (u64, &Member),
+        path: &str,
+        question: &Q,
+        deadline: Duration,
+    ) -> Result<(A, Option<Arc<PeerCertificate>>), CallError> {
         let known = self.seen(node);
         let body = codec::encode(question).into();
-        let (answer, server) = self.exchange(number, (node, member), path, body, deadline).await?;
+        let (answer, server) = self.exchange(header, number, (node, member), path, body, deadline).await?;
         if wire::is_raft(path) && self.rejoin_guard.is_expelled() {
             return Err(CallError::Expelled { node, reason: "this node takes no part any more".to_owned() });
         }
@@ -237,6 +250,7 @@ impl Links {
 
     async fn exchange(
         &self,
+        header: Option<(HeaderName, HeaderValue)>,
         number: u64,
         (node, member): (u64, &Member),
         path: &str,
@@ -244,7 +258,8 @@ impl Links {
         deadline: Duration,
     ) -> Result<(Response<Bytes>, Option<Arc<PeerCertificate>>), CallError> {
         let channel = self.channel(node, member)?;
-        let headers = self.headers(number, node, member);
+        let mut headers = self.headers(number, node, member);
+        headers.extend(header);
         let asked = Instant::now();
         let transfer = if path == wire::APPEND { self.probes.transfer_time(node, body.len()) } else { Duration::ZERO };
         let called = channel.call_whole(path, &headers, body, deadline + transfer, wire::BODY_BYTES_MAX).await;

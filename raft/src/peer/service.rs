@@ -127,11 +127,18 @@ impl PeerService {
         }
         match self.cluster.rejoin_waits_for() {
             Some(reason) if wire::is_raft(path) => Err(self.refused(name, Refusal::Starting(reason))),
-            Some(_) | None => self.dispatch(name, from, path, read_body(body).await?).await,
+            Some(_) | None => self.dispatch(name, from, headers, path, read_body(body).await?).await,
         }
     }
 
-    async fn dispatch(&self, name: &str, from: Admitted, path: &str, body: Bytes) -> Result<Bytes, Refused> {
+    async fn dispatch(
+        &self,
+        name: &str,
+        from: Admitted,
+        headers: &HeaderMap,
+        path: &str,
+        body: Bytes,
+    ) -> Result<Bytes, Refused> {
         let cluster = &self.cluster;
         match path {
             wire::APPEND => self.append(from, &body).await,
@@ -146,7 +153,7 @@ impl PeerService {
             wire::GOODBYE => answer(&cluster.peer_said_goodbye(from.node)),
             // An older leader does not send whether an operator chose the successor.
             wire::ELECT => answer(&cluster.stand_for_election(read(&body).unwrap_or(false))),
-            wire::AUTHORIZE => answer(&cluster.authorize_forwarded(read(&body)?).await),
+            wire::AUTHORIZE => answer(&cluster.authorize_forwarded(read(&body)?, headers).await),
             wire::PROPOSE => answer(&cluster.propose_here(read(&body)?).await),
             wire::BARRIER => answer(&cluster.confirm_together().await),
             wire::SETTLE => answer(&cluster.keyring.wait_for_peer(&cluster.consensus, read(&body)?).await),

@@ -45,6 +45,10 @@ pub const HEADER_TUNNEL: &str = "x-consigner-tunnel";
 /// Header of a relayed CONNECT call: its original address, which the destination checks against its address rules too.
 pub const HEADER_TUNNEL_FROM: &str = "x-consigner-tunnel-from";
 
+/// Header of [`AUTHORIZE`]: `<position>=<traceparent>` for each intent that is traced, separated by commas. Earlier
+/// versions of 0.1 ignore it.
+pub const HEADER_TRACES: &str = "x-consigner-traces";
+
 /// Largest body between nodes: one snapshot chunk or one full append, with room for framing.
 pub const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
 

@@ -8,11 +8,14 @@ use crate::peer::latency::Work;
 use crate::peer::wire::{self, Failure};
 use crate::proposals::authorization::{AWAITING_FLOOR, Admit, Authorization, AuthorizeError, Routing};
 use crate::proposals::batcher::Batcher;
+use crate::proposals::trace;
 use crate::types::{Leadership, Logged};
+use consigner_base::trace::{Context, Kind, Span};
 use consigner_rules::message::SignPath;
 use consigner_rules::primitives::RequestId;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{Command, Outcome, Ruling, SignIntent, SignRequest, State, Verdict};
+use http::HeaderMap;
 use openraft::ServerState;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -119,7 +122,7 @@ impl Cluster {
             }
             let intent = self.intent(asked)?;
             let tried = match self.leadership() {
-                _ if self.accepts_intents() => tokio::time::timeout(left, self.submit(intent.clone())).await,
+                _ if self.accepts_intents() => tokio::time::timeout(left, self.record(intent.clone(), None)).await,
                 Leadership::Other { id, member } => {
                     if routing == Routing::Redirect && !member.api_url.is_empty() && self.is_there(id) {
                         return Err(AuthorizeError::Redirect { api_url: member.api_url });
@@ -198,6 +201,13 @@ impl Cluster {
         })
     }
 
+    /// [`Self::submit`] in a span: below that of the `follower` that forwarded the intent, or below the current one.
+    async fn record(&self, intent: SignIntent, follower: Option<Context>) -> Result<Logged<Verdict>, Failure> {
+        let span =
+            if follower.is_some() { Span::server("record", follower) } else { Span::child("record", Kind::Internal) };
+        span.around(self.submit(intent), trace::describe).await
+    }
+
     /// Submits an intent to the local batcher; only a leader has use for it.
     pub(crate) async fn submit(&self, intent: SignIntent) -> Result<Logged<Verdict>, Failure> {
         if self.floor.is_due() {
@@ -212,14 +222,16 @@ impl Cluster {
     }
 
     /// Answers a follower's intents, in order.
-    pub(crate) async fn authorize_forwarded(&self, intents: wire::Authorize) -> wire::Authorized {
+    pub(crate) async fn authorize_forwarded(&self, intents: wire::Authorize, headers: &HeaderMap) -> wire::Authorized {
         if !self.accepts_intents() {
             return vec![Err(Failure::NotLeader { node: self.node_id() }); intents.len()];
         }
         if self.disk.is_starved() {
             return vec![Err(Failure::Unreachable("its disk is full".to_owned())); intents.len()];
         }
-        futures::future::join_all(intents.into_iter().map(|intent| self.submit(intent))).await
+        let contexts = trace::contexts(headers);
+        let record = |(position, intent)| self.record(intent, contexts.get(&position).copied());
+        futures::future::join_all(intents.into_iter().enumerate().map(record)).await
     }
 
     /// Whether intents can be ordered here. Verdicts are reached in `apply`, so a newly elected leader need not have

@@ -5,9 +5,11 @@
 use crate::peer::latency::{Work, turn};
 use crate::peer::link::Links;
 use crate::peer::wire::{self, Failure};
+use crate::proposals::trace::{self, TRACED_MAX};
 use crate::tasks::supervise;
 use crate::types::{Logged, Member, OnFatal};
 use consigner_base::error::one_line;
+use consigner_base::trace::{Context, Kind, Span};
 use consigner_rules::{SignIntent, Verdict};
 use std::pin::pin;
 use std::sync::Arc;
@@ -31,6 +33,7 @@ struct Job {
     leader: u64,
     member: Member,
     intent: SignIntent,
+    context: Option<Context>,
     deadline: Duration,
     reply: oneshot::Sender<Result<Logged<Verdict>, Failure>>,
     _waiting: OwnedSemaphorePermit,
@@ -63,9 +66,13 @@ impl Forwarder {
     ) -> Result<Logged<Verdict>, Failure> {
         let waiting = Arc::clone(&self.waiting).try_acquire_owned().map_err(|_| Failure::Overloaded)?;
         let (reply, replied) = oneshot::channel();
-        let job = Job { leader, member, intent, deadline, reply, _waiting: waiting };
+        let mut span = Span::child("forward", Kind::Client);
+        span.annotate(|record| record.text("consigner.leader", member.name.clone()));
+        let job = Job { leader, member, intent, context: span.context(), deadline, reply, _waiting: waiting };
         self.jobs.send(job).map_err(|_| Failure::Stopping)?;
-        replied.await.unwrap_or(Err(Failure::Stopping))
+        let answer = replied.await.unwrap_or(Err(Failure::Stopping));
+        span.end(|record| trace::describe(record, &answer));
+        answer
     }
 }
 
@@ -80,11 +87,13 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
         let Some(first) = next.take() else { return };
         let Ok(call) = Arc::clone(&calls).acquire_owned().await else { return };
         let Ok(place) = Arc::clone(&line).acquire_owned().await else { return };
+        let mut traced = usize::from(first.context.is_some());
         let mut jobs = vec![first];
-        while jobs.len() < INTENTS_MAX {
+        while jobs.len() < INTENTS_MAX && traced < TRACED_MAX {
             let Ok(job) = queue.try_recv() else { break };
             let same = jobs.first().is_some_and(|first| first.leader == job.leader && first.member == job.member);
             if same {
+                traced += usize::from(job.context.is_some());
                 jobs.push(job);
             } else {
                 next = Some(job);
@@ -116,8 +125,9 @@ async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
     let deadline = jobs.iter().map(|job| job.deadline).max().unwrap_or_default();
     let intents: wire::Authorize = jobs.iter().map(|job| job.intent.clone()).collect();
     metrics::histogram!("consigner_forward_intents").record(f64::from(u32::try_from(intents.len()).unwrap_or(0)));
-    let called: Result<wire::Authorized, _> = {
-        let call = links.call((leader, &member), wire::AUTHORIZE, &intents, deadline);
+    let traces = trace::header(jobs.iter().map(|job| job.context));
+    let called: Result<(wire::Authorized, _), _> = {
+        let call = links.call_with(traces, links.next_number(), (leader, &member), wire::AUTHORIZE, &intents, deadline);
         let abandoned = futures::future::join_all(jobs.iter_mut().map(|job| job.reply.closed()));
         tokio::select! {
             called = call => called,
@@ -126,7 +136,7 @@ async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
         }
     };
     let mut answers = match called {
-        Ok(answers) => answers.into_iter(),
+        Ok((answers, _server)) => answers.into_iter(),
         Err(error) => {
             let failure = Failure::Unreachable(one_line(&error));
             vec![Err(failure); jobs.len()].into_iter()

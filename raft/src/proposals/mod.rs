@@ -8,6 +8,7 @@ pub mod forward;
 pub mod propose;
 pub mod rules_version;
 pub mod single_flight;
+pub mod trace;
 
 use crate::consensus::Consensus;
 use crate::peer::link::Links;

@@ -40,6 +40,7 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         ("archive.", &[ARCHIVE]),
         ("archive.postgres.", &[POSTGRES]),
         ("log.", &[LOG]),
+        ("traces.", &[TRACES]),
         ("raft.", &[RAFT]),
         ("disk.", &[DISK]),
     ];

@@ -281,6 +281,13 @@ pub(super) const LOG: &[Key] = &[
     defaulted("format", Word(&["text", "json"]), "text", "Format of the log lines."),
 ];
 
+pub(super) const TRACES: &[Key] = &[
+    optional("endpoint", Collector, "URL of an OTLP/HTTP collector, /v1/traces if it has no path; turns traces on."),
+    defaulted("sample-ratio", Ratio, "1", "Share of sign requests that are traced, of those without a traceparent."),
+    optional("ca", Path, "CAs that may issue the collector's certificate, PEM; the system's if not set."),
+    optional("headers-file", Path, "File with headers for the collector, such as a token: one Name: value to a line."),
+];
+
 pub(super) const RAFT: &[Key] = &[
     defaulted("heartbeat", Duration, "50ms", "Interval between the leader's heartbeats; at most a fifth of the lease."),
     defaulted("election", Word(&["driver", "builtin"]), "driver", "What starts elections: Consigner or Raft's timers."),

@@ -13,6 +13,7 @@ pub use places::is_in_memory;
 
 use super::sealers::{self, SealersError};
 use super::token::TokenFile;
+use super::traces::Collector;
 use super::{development_keys, join_token, network, sources};
 use crate::config::{self, Config, ConfigError, Diagnostics, Settings};
 use crate::user::{self, User};
@@ -42,6 +43,7 @@ pub(super) struct Secrets {
     pub(super) sealers: Sealers,
     pub(super) token: Option<TokenFile>,
     pub(super) oauth: Option<Arc<TokenVerifier>>,
+    pub(super) collector: Option<Collector>,
 }
 
 /// Loads and checks all that a node of `user` needs. Changes nothing.
@@ -120,6 +122,10 @@ async fn secrets(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>
     let token = token.map(|file| TokenFile::open(file, &user.reader)).transpose();
     let token = token.inspect_err(|error| diagnostics.failed("keymanager.token-file", error));
     let oauth = oauth(config, diagnostics);
+    let collector = config
+        .traces
+        .as_ref()
+        .map_or(Some(None), |traces| Collector::load(traces, &user.reader, diagnostics).map(Some));
     let sealers = sealers::build(&config.keys.sealer, config.cluster_id);
     let sealers = logged::awaited_as_warnings(diagnostics, "keys.sealer", sealers).await;
     let sealers = sealers.inspect_err(|error| match error {
@@ -133,7 +139,13 @@ async fn secrets(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>
         }
         SealersError::NotSetUp(_) => diagnostics.failed("keys.sealer", error),
     });
-    Some(Secrets { certificates: certificates?, sealers: sealers.ok()?, token: token.ok()?, oauth: oauth? })
+    Some(Secrets {
+        certificates: certificates?,
+        sealers: sealers.ok()?,
+        token: token.ok()?,
+        oauth: oauth?,
+        collector: collector?,
+    })
 }
 
 /// `None` after a refusal.
