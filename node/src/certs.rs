@@ -1,16 +1,16 @@
-//! Certificates of a development cluster or a first node: one CA, one per node, one for clients, one for administrators.
-//!
-//! They are PEM files in one directory, kept over restarts. Certificates that need renewal or revocation
-//! come from the operator's own CA.
+//! Issues certificates: for `consigner init`, for a development cluster, and for a first node after Web3Signer.
 
 use crate::files;
 use consigner_base::error::{Context as _, Result};
-use consigner_base::pem;
+use consigner_base::{bail, pem, time};
+use consigner_net::tls::CertificateInfo;
+use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
 use rcgen::{
     BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
     date_time_ymd,
 };
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use zeroize::Zeroizing;
 
 /// Common name of the certificate that may sign.
@@ -25,7 +25,181 @@ const AUTHORITY_NAME: &str = "Consigner development CA";
 /// The subjects of every node certificate: a development cluster runs on loopback.
 const NODE_SUBJECTS: [&str; 2] = ["127.0.0.1", "localhost"];
 
-/// The names in the certificates.
+/// From 2020 to the end of 2049: a development cluster must not stop because its certificates expired.
+const LASTING: Validity = Validity { from: 1_577_836_800, until: 2_524_521_600 };
+
+/// A certificate is valid this many seconds before it is issued, for machines whose clocks are behind.
+const BACKDATING: u64 = 3600;
+
+/// When a certificate is valid, in seconds since 1970.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Validity {
+    /// The start.
+    pub from: u64,
+    /// The end.
+    pub until: u64,
+}
+
+impl Validity {
+    /// From now on, for this many days.
+    #[must_use]
+    pub fn days(days: u16) -> Self {
+        let now = time::now_secs();
+        Self { from: now.saturating_sub(BACKDATING), until: now + u64::from(days) * 86_400 }
+    }
+}
+
+/// Which side of a connection a certificate is for.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Usage {
+    /// A listener.
+    Server,
+    /// A caller.
+    Client,
+    /// A node among the others, which is both.
+    Peer,
+}
+
+/// Whom a certificate is for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Subject {
+    /// The common name.
+    pub name: String,
+    /// DNS names and IP addresses.
+    pub hosts: Vec<String>,
+    /// What it may be used for.
+    pub usage: Usage,
+}
+
+impl Subject {
+    /// A caller, which has a name and no host.
+    #[must_use]
+    pub fn client(name: &str) -> Self {
+        Self { name: name.to_owned(), hosts: Vec::new(), usage: Usage::Client }
+    }
+
+    fn parameters(&self) -> Result<CertificateParams> {
+        let mut params = named(&self.name, &self.hosts)?;
+        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+        params.extended_key_usages = match self.usage {
+            Usage::Server => vec![ExtendedKeyUsagePurpose::ServerAuth],
+            Usage::Client => vec![ExtendedKeyUsagePurpose::ClientAuth],
+            Usage::Peer => vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth],
+        };
+        Ok(params)
+    }
+}
+
+/// The private key of a certificate. The library frees its own copy without wiping it.
+pub struct Key(KeyPair);
+
+impl Key {
+    /// A new P-256 key.
+    pub fn generate() -> Result<Self> {
+        KeyPair::generate().map(Self).context("no key can be generated")
+    }
+
+    /// Reads a PEM file.
+    pub fn read(file: &Path) -> Result<Self> {
+        let der = Zeroizing::new(pem::private_key(file)?);
+        KeyPair::try_from(&*der).map(Self).with_context(|| format!("the key in {} cannot be used", file.display()))
+    }
+
+    /// The key as PEM.
+    #[must_use]
+    pub fn pem(&self) -> Zeroizing<String> {
+        Zeroizing::new(self.0.serialize_pem())
+    }
+
+    /// Whether the certificate holds this key's public key.
+    #[must_use]
+    pub fn fits(&self, certificate: &CertificateInfo) -> bool {
+        let public = self.0.public_key_raw();
+        certificate.der.windows(public.len()).any(|bytes| bytes == public)
+    }
+
+    /// A certificate request as PEM, for another CA.
+    pub fn request(&self, subject: &Subject) -> Result<String> {
+        Ok(subject.parameters()?.serialize_request(&self.0)?.pem()?)
+    }
+
+    /// The key and its chain (PEM, leaf first) as PKCS#12, which browsers and most validator clients read.
+    pub fn pkcs12(&self, name: &str, chain: &str, password: &str) -> Result<Vec<u8>> {
+        let chain = pem::certificates_in(Path::new(name), chain.as_bytes())?;
+        let chain = chain.iter().map(|der| Ok(Certificate::from_der(der)?)).collect::<Result<Vec<_>>>()?;
+        let entry = PrivateKeyChain::new(name, PrivateKey::from_der(self.0.serialized_der())?, chain);
+        let mut store = KeyStore::new();
+        store.add_entry(name, KeyStoreEntry::PrivateKeyChain(entry));
+        Ok(store.writer(password).write()?)
+    }
+}
+
+/// A CA that signs certificates, but no other CA.
+pub struct Authority {
+    issuer: Issuer<'static, KeyPair>,
+    until: u64,
+}
+
+impl Authority {
+    /// A new CA, and its certificate as PEM.
+    pub fn create(name: &str, key: Key, validity: Validity) -> Result<(Self, String)> {
+        let params = dated(Self::parameters(name)?, validity)?;
+        let certificate = params.self_signed(&key.0).with_context(|| format!("certificate for {name}"))?.pem();
+        Ok((Self { issuer: Issuer::new(params, key.0), until: validity.until }, certificate))
+    }
+
+    /// A CA that [`Self::create`] made. Its parameters are fixed, so name and key are enough to rebuild the issuer.
+    pub fn open(cert_file: &Path, key_file: &Path) -> Result<Self> {
+        let key = Key::read(key_file)?;
+        let mut all = pem::certificates(cert_file)?.into_iter().filter_map(|der| CertificateInfo::parse(&der));
+        let Some(own) = all.find(|certificate| key.fits(certificate)) else {
+            bail!("{} is not the key of {}", key_file.display(), cert_file.display());
+        };
+        let until = own.not_after.try_into().unwrap_or(0);
+        Ok(Self { issuer: Issuer::new(Self::parameters(&own.name)?, key.0), until })
+    }
+
+    /// When the CA ends, in seconds since 1970.
+    #[must_use]
+    pub const fn until(&self) -> u64 {
+        self.until
+    }
+
+    /// A certificate as PEM. It ends with the CA at the latest.
+    pub fn issue(&self, subject: &Subject, key: &Key, validity: Validity) -> Result<String> {
+        let mut params = dated(subject.parameters()?, Validity { until: validity.until.min(self.until), ..validity })?;
+        params.is_ca = IsCa::ExplicitNoCa;
+        params.use_authority_key_identifier_extension = true;
+        Ok(params.signed_by(&key.0, &self.issuer).with_context(|| format!("certificate for {}", subject.name))?.pem())
+    }
+
+    fn parameters(name: &str) -> Result<CertificateParams> {
+        let mut params = named(name, &[])?;
+        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+        Ok(params)
+    }
+}
+
+fn named(name: &str, hosts: &[String]) -> Result<CertificateParams> {
+    let mut params = CertificateParams::new(hosts).with_context(|| format!("certificate for {name}"))?;
+    params.distinguished_name = rcgen::DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, name);
+    Ok(params)
+}
+
+fn dated(mut params: CertificateParams, validity: Validity) -> Result<CertificateParams> {
+    let date = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
+    params.not_before = date(validity.from);
+    params.not_after = date(validity.until);
+    // The default serial number follows from the key, which a renewal keeps; Firefox refuses a repeated one.
+    let mut serial = [0; 16];
+    getrandom::fill(&mut serial).ok().context("the system has no randomness")?;
+    params.serial_number = Some(serial.to_vec().into());
+    Ok(params)
+}
+
+/// The names in the certificates of a [`CertificateDir`].
 #[derive(Debug, Clone, Copy)]
 pub struct Names<'n> {
     /// Common name of the CA.
@@ -38,7 +212,7 @@ pub struct Names<'n> {
     pub hosts: &'n [String],
 }
 
-/// The files of a development cluster's certificates.
+/// Certificates that need no renewal, all of one CA, as PEM files in one directory that is kept over restarts.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct CertificateDir {
     dir: PathBuf,
@@ -73,78 +247,49 @@ impl CertificateDir {
 
     /// Like [`Self::ensure`], with the given names.
     pub fn ensure_named<'n>(&self, names: &Names<'_>, nodes: impl Iterator<Item = &'n str>) -> Result<()> {
-        let hosts = names.hosts.iter().map(|host| host.trim_matches(['[', ']']));
-        let mut subjects = NODE_SUBJECTS.to_vec();
-        subjects.extend(hosts.filter(|host| !NODE_SUBJECTS.contains(host)));
+        let named = names.hosts.iter().map(|host| host.trim_matches(['[', ']']));
+        let others = named.filter(|host| !NODE_SUBJECTS.contains(host));
+        let hosts: Vec<String> = NODE_SUBJECTS.into_iter().chain(others).map(str::to_owned).collect();
         std::fs::create_dir_all(&self.dir).with_context(|| format!("{} cannot be made", self.dir.display()))?;
         let authority = self.authority(names.authority)?;
-        self.leaf(&authority, "client", names.client, &[], &[ExtendedKeyUsagePurpose::ClientAuth])?;
-        self.leaf(&authority, "admin", names.admin, &[], &[ExtendedKeyUsagePurpose::ClientAuth])?;
+        self.leaf(&authority, "client", &Subject::client(names.client))?;
+        self.leaf(&authority, "admin", &Subject::client(names.admin))?;
         for node in nodes {
-            // A node is a server on both of its listeners, and a client of the other nodes.
-            let usages = [ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
-            self.leaf(&authority, node, node, &subjects, &usages)?;
+            self.leaf(&authority, node, &Subject { name: node.to_owned(), hosts: hosts.clone(), usage: Usage::Peer })?;
         }
         Ok(())
     }
 
-    /// The CA, created at the first start. Its parameters are fixed, so the stored key is enough to rebuild the issuer.
-    fn authority(&self, name: &str) -> Result<Issuer<'static, KeyPair>> {
-        let made = || format!("certificate for {name}");
-        let mut params = parameters(name, &[]).with_context(made)?;
-        params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let cert_file = self.cert("ca");
-        let key_file = self.key("ca");
-        if cert_file.exists() && key_file.exists() {
-            let key = Zeroizing::new(pem::private_key(&key_file)?);
-            return Ok(Issuer::new(params, KeyPair::try_from(&*key).with_context(made)?));
+    /// The CA, created at the first start.
+    fn authority(&self, name: &str) -> Result<Authority> {
+        if self.has("ca") {
+            return Authority::open(&self.cert("ca"), &self.key("ca"));
         }
-        let key = KeyPair::generate().with_context(made)?;
-        let cert = params.self_signed(&key).with_context(made)?;
-        save(&key_file, &key.serialize_pem(), files::SECRET)?;
-        save(&cert_file, &cert.pem(), files::PUBLIC)?;
-        Ok(Issuer::new(params, key))
+        let key = Key::generate()?;
+        let key_pem = key.pem();
+        let (authority, certificate) = Authority::create(name, key, LASTING)?;
+        self.save("ca", &key_pem, &certificate)?;
+        Ok(authority)
     }
 
-    fn leaf(
-        &self,
-        authority: &Issuer<'_, KeyPair>,
-        stem: &str,
-        name: &str,
-        subjects: &[&str],
-        usages: &[ExtendedKeyUsagePurpose],
-    ) -> Result<()> {
-        let made = || format!("certificate for {name}");
-        let cert_file = self.cert(stem);
-        let key_file = self.key(stem);
-        if cert_file.exists() && key_file.exists() {
+    fn leaf(&self, authority: &Authority, stem: &str, subject: &Subject) -> Result<()> {
+        if self.has(stem) {
             return Ok(());
         }
-        let mut params = parameters(name, subjects).with_context(made)?;
-        params.is_ca = IsCa::ExplicitNoCa;
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        params.extended_key_usages = usages.to_vec();
-        params.use_authority_key_identifier_extension = true;
-        let key = KeyPair::generate().with_context(made)?;
-        let cert = params.signed_by(&key, authority).with_context(made)?;
-        // The certificate is written last, so that a crash in between leaves no mismatched pair.
-        save(&key_file, &key.serialize_pem(), files::SECRET)?;
-        save(&cert_file, &cert.pem(), files::PUBLIC)
+        let key = Key::generate()?;
+        self.save(stem, &key.pem(), &authority.issue(subject, &key, LASTING)?)
     }
-}
 
-fn parameters(name: &str, subjects: &[&str]) -> Result<CertificateParams> {
-    let subjects: Vec<String> = subjects.iter().map(|subject| (*subject).to_owned()).collect();
-    let mut params = CertificateParams::new(subjects)?;
-    params.distinguished_name = rcgen::DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, name);
-    // A development cluster must not stop because its certificates expired.
-    params.not_before = date_time_ymd(2020, 1, 1);
-    params.not_after = date_time_ymd(2049, 12, 31);
-    Ok(params)
-}
+    fn has(&self, stem: &str) -> bool {
+        self.cert(stem).exists() && self.key(stem).exists()
+    }
 
-fn save(path: &Path, pem: &str, mode: u32) -> Result<()> {
-    files::replace(path, pem.as_bytes(), mode).with_context(|| format!("{} cannot be written", path.display()))
+    /// The certificate is written last, so that a crash in between leaves no mismatched pair.
+    fn save(&self, stem: &str, key: &str, certificate: &str) -> Result<()> {
+        for (path, pem, mode) in [(self.key(stem), key, files::SECRET), (self.cert(stem), certificate, files::PUBLIC)] {
+            files::replace(&path, pem.as_bytes(), mode)
+                .with_context(|| format!("{} cannot be written", path.display()))?;
+        }
+        Ok(())
+    }
 }
