@@ -17,6 +17,7 @@ pub mod exit;
 mod from_web3signer;
 pub mod health;
 pub mod history;
+pub mod init;
 pub mod keys;
 pub mod manual;
 pub mod output;
@@ -48,6 +49,7 @@ pub struct Cli {
 const EXAMPLES: &str = "Examples:
   consigner dev                          a cluster of three nodes on this machine
   consigner dev --tour                   the same, shown working, then stopped
+  consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3
   consigner run --config consigner.yaml  one node
   consigner config from-web3signer --to DIR -- web3signer .. eth2 ..
   consigner cluster status --dir ./consigner-dev
@@ -65,6 +67,8 @@ Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (each item reported).";
 /// The commands.
 #[derive(Debug, Subcommand)]
 pub enum Command {
+    /// Write configurations, certificates and keys of a production cluster; renew and extend them.
+    Init(Box<init::InitArgs>),
     /// Run one node.
     Run(run::RunArgs),
     /// Run a whole development cluster on loopback.
@@ -131,6 +135,7 @@ pub fn main() -> ExitCode {
     let _last_lines = FinishLog;
     let cli = Cli::read(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
     let result = match cli.command {
+        Command::Init(args) => init::main(&args),
         Command::Run(args) => run::main(&args),
         Command::Dev(args) => blocking(dev::main(args)),
         Command::Cluster(args) => blocking(cluster::main(args)),

@@ -58,6 +58,8 @@ fn write_pages(command: &Command, dir: &Path) -> io::Result<usize> {
         .manual("Consigner Manual");
     let mut page = Vec::new();
     man.render(&mut page)?;
+    // Flags and paths must not be hyphenated, and then no line can be justified.
+    let mut page = String::from_utf8_lossy(&page).replacen(".SH NAME", ".nh\n.ad l\n.SH NAME", 1).into_bytes();
     if let Some(text) = command.get_after_long_help().or_else(|| command.get_after_help()) {
         examples(&text.to_string()).to_writer(&mut page)?;
     }

@@ -22,10 +22,7 @@ pub struct ClusterArgs {
 
 const EXAMPLES: &str = "Examples:
   consigner cluster status --dir ./consigner-dev --watch
-  consigner cluster init --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem \\
-    --member 1,node1,node1:9001,https://node1:9000 \\
-    --member 2,node2,node2:9001,https://node2:9000 \\
-    --member 3,node3,node3:9001,https://node3:9000
+  consigner cluster init --profile cluster/admin/profile.yaml --wait 2m
   consigner cluster join-token --dir ./consigner-dev --id 4 --to node4/join-token
   consigner cluster add --dir ./consigner-dev --id 4 --peer-addr 127.0.0.1:9031
   consigner cluster remove --dir ./consigner-dev --id 4";

@@ -1,0 +1,102 @@
+//! The files of one command. They are gathered in memory first, so that bad input leaves nothing behind.
+
+use consigner_base::error::{Context as _, Result};
+use consigner_node::config::FILE_BYTES_MAX;
+use consigner_node::files;
+use std::fs::DirBuilder;
+use std::io;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use zeroize::Zeroizing;
+
+/// Every folder holds a key.
+const FOLDER_MODE: u32 = 0o700;
+
+struct Entry {
+    path: PathBuf,
+    content: Zeroizing<Vec<u8>>,
+    mode: u32,
+}
+
+pub(super) struct Batch {
+    dir: PathBuf,
+    created: Vec<Entry>,
+    replaced: Vec<Entry>,
+}
+
+impl Batch {
+    pub fn new(dir: &Path) -> Self {
+        Self { dir: dir.to_owned(), created: Vec::new(), replaced: Vec::new() }
+    }
+
+    pub fn path(&self, file: &str) -> PathBuf {
+        self.dir.join(file)
+    }
+
+    /// The text that a file will have.
+    pub fn read(&self, file: &str) -> Result<Zeroizing<String>> {
+        let path = self.path(file);
+        if let Some(entry) = self.replaced.iter().chain(&self.created).find(|entry| entry.path == path) {
+            return Ok(Zeroizing::new(std::str::from_utf8(&entry.content)?.to_owned()));
+        }
+        read(&path)
+    }
+
+    /// Adds a file that must not exist yet.
+    pub fn create(&mut self, file: &str, content: impl AsRef<[u8]>, mode: u32) {
+        self.created.push(self.entry(file, content.as_ref(), mode));
+    }
+
+    /// Adds a file that can be made again at any time: never a key.
+    pub fn replace(&mut self, file: &str, content: impl AsRef<[u8]>, mode: u32) {
+        let entry = self.entry(file, content.as_ref(), mode);
+        if entry.path.exists() { self.replaced.push(entry) } else { self.created.push(entry) }
+    }
+
+    fn entry(&self, file: &str, content: &[u8], mode: u32) -> Entry {
+        Entry { path: self.path(file), content: Zeroizing::new(content.to_vec()), mode }
+    }
+
+    /// Writes the new files, then replaces the others one by one. After a failure the new ones are removed again.
+    pub fn write(self) -> Result<()> {
+        let mut made = Vec::new();
+        let written = self.write_noting(&mut made);
+        if written.is_err() {
+            for path in made.iter().rev() {
+                let _gone_or_not_empty = std::fs::remove_file(path).or_else(|_| std::fs::remove_dir(path));
+            }
+        }
+        written
+    }
+
+    fn write_noting(&self, made: &mut Vec<PathBuf>) -> Result<()> {
+        let unwritten = |path: &Path| format!("{} cannot be written", path.display());
+        for entry in &self.created {
+            create(entry, made).with_context(|| unwritten(&entry.path))?;
+        }
+        for Entry { path, content, mode } in &self.replaced {
+            files::replace(path, content, *mode).with_context(|| unwritten(path))?;
+        }
+        Ok(())
+    }
+}
+
+/// Reads a small text file.
+pub(super) fn read(path: &Path) -> Result<Zeroizing<String>> {
+    let text = consigner_base::text::read(path, FILE_BYTES_MAX);
+    Ok(Zeroizing::new(text.with_context(|| format!("{} cannot be read", path.display()))?.to_string()))
+}
+
+fn create(Entry { path, content, mode }: &Entry, made: &mut Vec<PathBuf>) -> io::Result<()> {
+    let folders: Vec<&Path> = path.ancestors().skip(1).filter(|folder| *folder != Path::new("")).collect();
+    for folder in folders.into_iter().rev().filter(|folder| !folder.exists()) {
+        DirBuilder::new().mode(FOLDER_MODE).create(folder)?;
+        made.push(folder.to_owned());
+    }
+    let written = files::create(path, content, *mode);
+    // A file that was there is somebody else's; one that is written in part is ours.
+    if !written.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::AlreadyExists) {
+        made.push(path.clone());
+    }
+    written
+}

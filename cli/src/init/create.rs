@@ -1,0 +1,256 @@
+//! `consigner init` itself: from flags to a new directory.
+
+use super::batch::{self, Batch};
+use super::certificates::{Issuers, enroll, random_hex};
+use super::holder::Holder;
+use super::host::Host;
+use super::plan::{NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN, holder_name};
+use super::steps::Steps;
+use super::texts;
+use crate::exit::{CommandResult, Exit, usage};
+use clap::Args;
+use consigner_base::error::one_line;
+use consigner_net::IpAllowlist;
+use consigner_node::config::{NetworkConfig, values};
+use consigner_node::files::{PUBLIC, SECRET};
+use consigner_node::serve::network;
+use consigner_rules::{Network, Root};
+use std::io::ErrorKind;
+use std::net::IpAddr;
+use std::path::{Path, PathBuf};
+
+/// Loopback, RFC 1918, and the shared range that overlay networks use.
+const PRIVATE_NETWORKS: [&str; 5] = ["127.0.0.0/8", "10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16", "100.64.0.0/10"];
+
+/// Unique local addresses, which count where a host has an IPv6 address.
+const PRIVATE_IPV6: &str = "fc00::/7";
+
+#[derive(Debug, Args)]
+pub(super) struct CreateArgs {
+    /// Directory to write; new or empty
+    #[arg(long, value_name = "DIR", required = true)]
+    to: Option<PathBuf>,
+    /// mainnet, hoodi, sepolia or another network's name, or its file
+    #[arg(long, value_name = "NAME|FILE", required = true)]
+    network: Option<String>,
+    /// 1, 3, 5 or 7 nodes, comma-separated: DNS name or IP address; the API's port (9000; peers and metrics take the next
+    /// two); the address to listen on, if it is another
+    #[arg(long = "host", alias = "hosts", value_name = "HOST[:PORT][=IP]", required = true, num_args = 1..)]
+    #[arg(value_delimiter = ',', value_parser = Host::parse_node)]
+    hosts: Vec<Host>,
+    /// Names of the validator clients, comma-separated; each gets a certificate
+    #[arg(long = "client", alias = "clients", value_name = "NAME", default_value = "validator")]
+    #[arg(value_delimiter = ',', value_parser = holder_name)]
+    clients: Vec<String>,
+    /// Name of the administrator
+    #[arg(long, value_name = "NAME", default_value = "admin", value_parser = holder_name)]
+    admin: String,
+    /// Where validator clients call HAProxy; by default it runs beside each of them
+    #[arg(long, value_name = "HOST[:PORT]", default_value = "localhost", value_parser = Host::parse)]
+    balancer: Host,
+    /// HAProxy's address, so that it tells nodes the clients' addresses; nothing else can then call from there
+    #[arg(long, value_name = "IP")]
+    proxy_from: Option<IpAddr>,
+    /// Networks of nodes, balancer, clients and administrators, comma-separated [default: all private networks]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    allow: Vec<String>,
+    /// Addresses of Prometheus, comma-separated [default: metrics are served on loopback]
+    #[arg(long, value_name = "CIDR", value_delimiter = ',')]
+    metrics_from: Vec<String>,
+    /// Days for which certificates are valid
+    #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u16).range(1..=3650))]
+    days: u16,
+    /// Write certificate requests for your own CA, instead of CAs and certificates
+    #[arg(long, conflicts_with = "days")]
+    requests: bool,
+    /// Genesis validators root, for a network file
+    #[arg(long, value_name = "ROOT")]
+    genesis_validators_root: Option<Root>,
+    /// Genesis time, for a network file: seconds since 1970, or a date
+    #[arg(long, value_name = "TIME", value_parser = |text: &str| values::date(text).ok_or("neither seconds nor a date"))]
+    genesis_time: Option<u64>,
+    #[command(flatten)]
+    sealer: SealerArgs,
+}
+
+#[derive(Debug, Args)]
+struct SealerArgs {
+    /// Seal with this AWS KMS key (id, ARN or alias) instead of a key file
+    #[arg(long, value_name = "KEY", value_parser = one_line_of_text, conflicts_with = "vault_transit")]
+    aws_kms: Option<String>,
+    /// Its region [default: that of the ARN]
+    #[arg(long, value_name = "REGION", value_parser = one_line_of_text, requires = "aws_kms")]
+    aws_region: Option<String>,
+    /// Seal with the transit engine of this Vault server instead of a key file
+    #[arg(long, value_name = "URL", requires = "vault_key")]
+    #[arg(value_parser = |text: &str| values::service_url(text).ok_or("write https://HOST[:PORT]"))]
+    vault_transit: Option<String>,
+    /// Name of the transit key
+    #[arg(long, value_name = "NAME", value_parser = one_line_of_text, requires = "vault_transit")]
+    vault_key: Option<String>,
+    /// File with the nodes' Vault token [default: VAULT_TOKEN in each node's /etc/consigner/environment]
+    #[arg(long, value_name = "FILE", requires = "vault_transit")]
+    vault_token_file: Option<PathBuf>,
+    /// CAs of the Vault server, PEM [default: the system's]
+    #[arg(long, value_name = "FILE", requires = "vault_transit")]
+    vault_ca: Option<PathBuf>,
+}
+
+fn one_line_of_text(text: &str) -> Result<String, &'static str> {
+    values::text(text.trim()).ok_or("must be one line of text")
+}
+
+pub(super) fn main(args: &CreateArgs) -> CommandResult {
+    let (Some(dir), Some(network)) = (&args.to, &args.network) else {
+        return Err(usage("--to and --network are needed"));
+    };
+    check_empty(dir)?;
+    let mut batch = Batch::new(dir);
+    let mut plan = Plan {
+        cluster_id: random_hex::<16>()?.to_string(),
+        network: add_network(args, network, &mut batch)?,
+        genesis_validators_root: args.genesis_validators_root.map(|root| root.to_string()),
+        genesis_time: args.genesis_time,
+        nodes: nodes(&args.hosts)?,
+        clients: args.clients.clone(),
+        admin: args.admin.clone(),
+        balancer: args.balancer.clone(),
+        proxy_from: args.proxy_from,
+        allow: allowed(args)?,
+        metrics_from: args.metrics_from.clone(),
+        sealer: add_sealer(&args.sealer, &mut batch)?,
+        days: (!args.requests).then_some(args.days),
+    };
+    allowlist("--metrics-from", &plan.metrics_from)?;
+    // A balancer on a node's machine steps aside, unless it was given a port.
+    while args.balancer.port.is_none() && plan.node_at(&plan.balancer).is_some() {
+        plan.balancer.port = Some(plan.balancer.port() + 10);
+    }
+    plan.check().map_err(usage)?;
+
+    let issuers = plan.days.map(|days| Issuers::create(&plan, days, &mut batch)).transpose()?;
+    let holders = Holder::all(&plan);
+    enroll(&holders, issuers.as_ref(), &mut batch)?;
+    for node in &plan.nodes {
+        texts::add_folder(&plan, node, &mut batch)?;
+    }
+    batch.create(texts::PROFILE_FILE, texts::profile(&plan), PUBLIC);
+    batch.create(texts::HAPROXY_FILE, texts::haproxy(&plan, dir), PUBLIC);
+    batch.create(PLAN_FILE, serde_json::to_string_pretty(&plan)? + "\n", PUBLIC);
+    if args.requests {
+        batch.create(
+            "ca/README",
+            "Put the certificates of your CAs here: nodes.pem, clients.pem, admins.pem.\n",
+            PUBLIC,
+        );
+    }
+    batch.write()?;
+
+    let steps = Steps { plan: &plan, dir };
+    steps.contents(issuers.as_ref().map(Issuers::until));
+    if args.requests {
+        steps.have_signed(&holders);
+    } else {
+        steps.start();
+    }
+    Ok(Exit::Done)
+}
+
+fn check_empty(dir: &Path) -> CommandResult<()> {
+    let shown = dir.display();
+    match std::fs::read_dir(dir).map(|mut entries| entries.next().is_none()) {
+        Ok(true) => Ok(()),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(usage(format!("--to {shown}: {error}; name a new directory"))),
+        Ok(false) if dir.join(PLAN_FILE).exists() => Err(usage(format!(
+            "--to {shown} holds a cluster's keys already, and nothing is overwritten. `consigner init renew`, `init \
+             client` and `init node` work on it; another cluster needs another directory"
+        ))),
+        Ok(false) => Err(usage(format!("--to {shown} is not empty, and nothing is overwritten: name a new directory"))),
+    }
+}
+
+/// Loads the network as a node will, and returns the setting's value.
+fn add_network(args: &CreateArgs, name_or_file: &str, batch: &mut Batch) -> CommandResult<String> {
+    let built_in = Some(name_or_file.to_ascii_lowercase()).filter(|name| Network::by_name(name).is_some());
+    let config = NetworkConfig {
+        name_or_file: built_in.clone().unwrap_or_else(|| name_or_file.to_owned()),
+        genesis_validators_root: args.genesis_validators_root,
+        genesis_time: args.genesis_time,
+    };
+    let (network, _) = network::load(&config).map_err(|error| usage(format!("--network: {}", one_line(&error))))?;
+    if network.genesis_time().is_none() {
+        return Err(usage(format!(
+            "--network {name_or_file}: its genesis time is not known, and new keys need it for their floor; give \
+             --genesis-time (`curl BEACON-NODE/eth/v1/beacon/genesis`)"
+        )));
+    }
+    if built_in.is_none() {
+        batch.create(NETWORK_FILE, batch::read(Path::new(name_or_file)).map_err(usage)?, PUBLIC);
+    }
+    Ok(built_in.unwrap_or_else(|| NETWORK_FILE.to_owned()))
+}
+
+fn nodes(hosts: &[Host]) -> CommandResult<Vec<Node>> {
+    if ![1, 3, 5, 7].contains(&hosts.len()) {
+        return Err(usage(format!(
+            "--host names {} hosts, but a cluster has 1, 3, 5 or 7: an even number survives no more failures than one \
+             fewer, and at most seven nodes vote",
+            hosts.len()
+        )));
+    }
+    let node = |(id, host): (u64, &Host)| {
+        let runs_in_folder = hosts.iter().filter(|other| other.shares_machine_with(host)).count() > 1;
+        Node { id, host: host.clone(), runs_in_folder, joins: false }
+    };
+    Ok((1..).zip(hosts).map(node).collect())
+}
+
+/// The networks of `--allow`, and every known address of the cluster that they leave out.
+fn allowed(args: &CreateArgs) -> CommandResult<Vec<String>> {
+    let hosts = args.hosts.iter().chain([&args.balancer]);
+    let known = hosts.flat_map(|host| [host.address(), host.listen]).chain([args.proxy_from]).flatten();
+    let known: Vec<IpAddr> = known.filter(|address| !address.is_unspecified()).collect();
+    let mut allow = args.allow.clone();
+    if allow.is_empty() {
+        allow.extend(PRIVATE_NETWORKS.map(str::to_owned));
+        allow.extend(known.iter().any(IpAddr::is_ipv6).then(|| PRIVATE_IPV6.to_owned()));
+    }
+    for address in known {
+        if !allowlist("--allow", &allow)?.allows(address) {
+            allow.push(address.to_string());
+        }
+    }
+    allowlist("--allow", &allow)?;
+    Ok(allow)
+}
+
+fn allowlist(flag: &str, networks: &[String]) -> CommandResult<IpAllowlist> {
+    IpAllowlist::parse(networks).map_err(|why| usage(format!("{flag}: {why}")))
+}
+
+fn add_sealer(args: &SealerArgs, batch: &mut Batch) -> CommandResult<Sealer> {
+    if let Some(key_id) = args.aws_kms.clone() {
+        let of_arn = key_id.strip_prefix("arn:").and_then(|rest| rest.split(':').nth(2)).and_then(values::text);
+        let region = args.aws_region.clone().or(of_arn);
+        let region = region.ok_or_else(|| usage(format!("--aws-kms {key_id} names no region: give --aws-region")))?;
+        return Ok(Sealer::AwsKms { key_id, region });
+    }
+    let Some((address, key)) = args.vault_transit.clone().zip(args.vault_key.clone()) else {
+        batch.create(SEALING_KEY, random_hex::<32>()?, SECRET);
+        return Ok(Sealer::Local);
+    };
+    if let Some(file) = &args.vault_token_file {
+        batch.create(VAULT_TOKEN, batch::read(file).map_err(usage)?, SECRET);
+    }
+    if let Some(file) = &args.vault_ca {
+        consigner_base::pem::certificates(file).map_err(|error| usage(format!("--vault-ca: {}", one_line(&error))))?;
+        batch.create(VAULT_CA, batch::read(file)?, PUBLIC);
+    }
+    Ok(Sealer::VaultTransit {
+        address,
+        key,
+        has_token: args.vault_token_file.is_some(),
+        has_ca: args.vault_ca.is_some(),
+    })
+}

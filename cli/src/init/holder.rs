@@ -1,0 +1,129 @@
+//! Who gets a certificate from which CA, and where its files lie.
+
+use super::plan::{BALANCER_NAME, Node, Plan};
+use consigner_node::certs::{Subject, Usage};
+
+/// Each group has a CA of its own, so that no certificate opens another group's listener.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Ca {
+    Nodes,
+    Clients,
+    Admins,
+}
+
+impl Ca {
+    pub const ALL: [Self; 3] = [Self::Nodes, Self::Clients, Self::Admins];
+
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Nodes => "nodes",
+            Self::Clients => "clients",
+            Self::Admins => "admins",
+        }
+    }
+
+    pub fn cert_file(self) -> String {
+        format!("ca/{}.pem", self.name())
+    }
+
+    pub fn key_file(self) -> String {
+        format!("ca/{}.key", self.name())
+    }
+}
+
+/// A file that holds key and certificate together.
+#[derive(Debug)]
+pub(super) enum Bundle {
+    Pem { file: String },
+    Pkcs12 { file: String, password_file: String },
+}
+
+/// One certificate. Its paths start at the directory.
+#[derive(Debug)]
+pub(super) struct Holder {
+    /// Names its request, and the certificate that comes back.
+    pub stem: String,
+    pub subject: Subject,
+    pub issuer: Ca,
+    pub cert_file: String,
+    pub key_file: String,
+    pub bundle: Option<Bundle>,
+    /// The CAs by which it verifies the other side, and its copies of them.
+    pub trusts: Vec<(Ca, String)>,
+}
+
+impl Holder {
+    pub fn all(plan: &Plan) -> Vec<Self> {
+        let nodes = plan.nodes.iter().flat_map(|node| Self::of_node(plan, node));
+        let clients = plan.clients.iter().map(|name| Self::client(name));
+        nodes
+            .chain(clients)
+            .chain([Self::caller("admin", "admin", &plan.admin, Ca::Admins), Self::balancer()])
+            .collect()
+    }
+
+    /// The API and the peer listener have a key each, and only the second can call other nodes.
+    pub fn of_node(plan: &Plan, node: &Node) -> [Self; 2] {
+        let name = node.name();
+        let listener = |listener: &str, subject, trusts: &[Ca]| Self {
+            stem: format!("{name}-{listener}"),
+            subject,
+            issuer: Ca::Nodes,
+            cert_file: format!("{name}/tls/{name}-{listener}.pem"),
+            key_file: format!("{name}/tls/{name}-{listener}.key"),
+            bundle: None,
+            trusts: trusts.iter().map(|ca| (*ca, format!("{name}/tls/{}-ca.pem", ca.name()))).collect(),
+        };
+        let api = Subject { name: api_name(node), hosts: plan.api_hosts(node), usage: Usage::Server };
+        let peer = Subject { name: node.name(), hosts: vec![node.host.name.clone()], usage: Usage::Peer };
+        [listener("api", api, &[Ca::Clients, Ca::Admins]), listener("peer", peer, &[Ca::Nodes])]
+    }
+
+    pub fn client(name: &str) -> Self {
+        Self::caller(&format!("client-{name}"), &format!("clients/{name}"), name, Ca::Clients)
+    }
+
+    fn caller(stem: &str, folder: &str, name: &str, issuer: Ca) -> Self {
+        let file = format!("{folder}/identity.p12");
+        Self {
+            stem: stem.to_owned(),
+            subject: Subject::client(name),
+            issuer,
+            cert_file: format!("{folder}/cert.pem"),
+            key_file: format!("{folder}/key.pem"),
+            bundle: Some(Bundle::Pkcs12 { file, password_file: format!("{folder}/identity.password") }),
+            trusts: vec![(Ca::Nodes, format!("{folder}/ca.pem"))],
+        }
+    }
+
+    fn balancer() -> Self {
+        Self {
+            stem: BALANCER_NAME.to_owned(),
+            subject: Subject::client(BALANCER_NAME),
+            issuer: Ca::Clients,
+            cert_file: "haproxy/consigner/cert.pem".to_owned(),
+            key_file: "haproxy/consigner/key.pem".to_owned(),
+            bundle: Some(Bundle::Pem { file: "haproxy/consigner/health.pem".to_owned() }),
+            trusts: vec![(Ca::Nodes, "haproxy/consigner/ca.pem".to_owned())],
+        }
+    }
+
+    pub fn request_file(&self) -> String {
+        format!("requests/{}.csr", self.stem)
+    }
+
+    /// Where the operator puts the answer to the request.
+    pub fn signed_file(&self) -> String {
+        format!("requests/{}.pem", self.stem)
+    }
+
+    /// Its stem, with its host if it has one.
+    pub fn title(&self) -> String {
+        self.subject.hosts.first().map_or_else(|| self.stem.clone(), |host| format!("{} ({host})", self.stem))
+    }
+}
+
+/// The common name of a node's API certificate. Many CAs issue one certificate to a name.
+pub(super) fn api_name(node: &Node) -> String {
+    format!("{}-api", node.name())
+}

@@ -1,0 +1,135 @@
+//! Hosts as operators write them: a DNS name or an IP address, with or without a port.
+
+use serde::{Deserialize, Serialize};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+/// The API's port by convention.
+pub(super) const API_PORT: u16 = 9000;
+
+/// A node takes its API's port and the next two, for peers and metrics.
+pub(super) const NODE_PORTS: u16 = 3;
+
+/// The service has no capability, so it cannot bind lower ports.
+const NODE_PORT_MIN: u16 = 1024;
+
+/// A machine, and the port of a listener on it.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Host {
+    /// A DNS name in lower case, or an IP address without brackets.
+    pub name: String,
+    /// Not known unless it was given.
+    pub port: Option<u16>,
+    /// The address to listen on, where the name does not tell it.
+    pub listen: Option<IpAddr>,
+}
+
+impl Host {
+    /// Parses `HOST[:PORT][=IP]`.
+    pub fn parse(text: &str) -> Result<Self, String> {
+        let text = text.trim().to_ascii_lowercase();
+        let (authority, listen) = match text.split_once('=') {
+            Some((authority, listen)) => {
+                let address = listen.trim_matches(['[', ']']).parse();
+                (authority, Some(address.map_err(|_| "only an IP address may follow `=`, as in a.example=10.0.0.1")?))
+            }
+            None => (text.as_str(), None),
+        };
+        let (name, port) = split_port(authority.strip_prefix("https://").unwrap_or(authority).trim_end_matches('/'))?;
+        let name = match name.parse().map(|address: IpAddr| address.to_canonical()) {
+            Ok(address) if address.is_unspecified() || address.is_multicast() => {
+                return Err("no machine is reached at this address: give the one that the others call".to_owned());
+            }
+            Ok(address) => address.to_string(),
+            Err(_) => dns_name(name)?,
+        };
+        Ok(Self { name, port, listen })
+    }
+
+    /// Like [`Self::parse`], with a port that a node can use.
+    pub fn parse_node(text: &str) -> Result<Self, String> {
+        let host = Self::parse(text)?;
+        let highest = u16::MAX - (NODE_PORTS - 1);
+        if (NODE_PORT_MIN..=highest).contains(&host.port()) {
+            return Ok(host);
+        }
+        Err(format!(
+            "the port must be from {NODE_PORT_MIN} to {highest}: the service may not bind lower ones, and peers and \
+             metrics take the next two"
+        ))
+    }
+
+    pub fn port(&self) -> u16 {
+        self.port.unwrap_or(API_PORT)
+    }
+
+    /// The name, if it is an address.
+    pub fn address(&self) -> Option<IpAddr> {
+        if self.name == "localhost" { Some(Ipv4Addr::LOCALHOST.into()) } else { self.name.parse().ok() }
+    }
+
+    /// The address to listen on, if it is known.
+    pub fn own_address(&self) -> Option<IpAddr> {
+        self.listen.or_else(|| self.address())
+    }
+
+    pub fn is_loopback(&self) -> bool {
+        self.own_address().is_some_and(|address| address.is_loopback())
+    }
+
+    /// Whether one port cannot be bound by both.
+    pub fn has_ports_of(&self, other: &Self) -> bool {
+        self.name == other.name || (self.is_loopback() && self.own_address() == other.own_address())
+    }
+
+    pub fn shares_machine_with(&self, other: &Self) -> bool {
+        self.name == other.name || (self.is_loopback() && other.is_loopback())
+    }
+
+    /// The name as URLs have it.
+    pub fn bracketed(&self) -> String {
+        if self.name.contains(':') { format!("[{}]", self.name) } else { self.name.clone() }
+    }
+
+    /// `HOST:PORT` of the API.
+    pub fn authority(&self) -> String {
+        format!("{}:{}", self.bracketed(), self.port())
+    }
+
+    pub fn url(&self) -> String {
+        format!("https://{}", self.authority())
+    }
+
+    /// `HOST:PORT` of a node's peer listener.
+    pub fn peer_addr(&self) -> String {
+        format!("{}:{}", self.bracketed(), self.port().saturating_add(1))
+    }
+}
+
+fn split_port(authority: &str) -> Result<(&str, Option<u16>), String> {
+    let (name, port) = match authority.rsplit_once(':') {
+        Some(_) if authority.ends_with(']') || authority.parse::<Ipv6Addr>().is_ok() => (authority, None),
+        Some((name, port)) if !port.contains('/') => {
+            let number = port.parse().ok().filter(|port| *port != 0);
+            (name, Some(number.ok_or_else(|| format!("{port:?} is no port: give a number from 1 to 65535"))?))
+        }
+        Some(_) | None => (authority, None),
+    };
+    let inner = name.strip_prefix('[').and_then(|rest| rest.strip_suffix(']'));
+    Ok((inner.filter(|inner| inner.parse::<Ipv6Addr>().is_ok()).unwrap_or(name), port))
+}
+
+fn dns_name(text: &str) -> Result<String, String> {
+    let name = text.strip_suffix('.').unwrap_or(text);
+    let is_label = |label: &str| {
+        (1..=63).contains(&label.len())
+            && label.trim_matches('-') == label
+            && label.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'))
+    };
+    // Such as 10.0.0.256.
+    let ends_in_number = name.rsplit('.').next().is_some_and(|last| last.chars().all(|c| c.is_ascii_digit()));
+    // Allowlists give these two words a meaning.
+    if name.len() <= 253 && name.split('.').all(is_label) && !ends_in_number && !matches!(name, "all" | "none") {
+        return Ok(name.to_owned());
+    }
+    Err("neither a DNS name nor an IP address: write node1.example, 10.0.0.1:9000 or [fd00::1]:9000".to_owned())
+}

@@ -1,0 +1,63 @@
+//! `consigner init`: writes all files of a production cluster into one directory, and keeps them up to date.
+//!
+//! ```text
+//! flags -> plan -> texts, certificates -> batch -> directory
+//!           ^-------------- plan.json ---------------'   for `renew`, `collect`, `client` and `node`
+//! ```
+
+mod batch;
+mod certificates;
+mod create;
+mod extend;
+mod holder;
+mod host;
+mod plan;
+mod renew;
+mod steps;
+mod texts;
+
+use crate::exit::CommandResult;
+use clap::{Args, Subcommand};
+
+/// `consigner init`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true, after_help = EXAMPLES)]
+pub struct InitArgs {
+    #[command(subcommand)]
+    command: Option<InitCommand>,
+    #[command(flatten)]
+    create: create::CreateArgs,
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3
+  consigner init --to cluster --network mainnet --host a.example,b.example,c.example --balancer signer.example \\
+    --client lighthouse-1,teku-1 --allow 10.1.0.0/16 --aws-kms alias/consigner --aws-region eu-central-1
+  consigner init --to trial --network hoodi --host localhost:9100,localhost:9110,localhost:9120
+
+It contacts no host, overwrites nothing, and prints the commands that start the cluster.";
+
+#[derive(Debug, Subcommand)]
+enum InitCommand {
+    /// Issue all certificates anew, with the same names, keys and CAs
+    Renew(renew::RenewArgs),
+    /// Put the certificates that your own CA has signed into the folders
+    Collect(renew::CollectArgs),
+    /// Write the folder of a further validator client
+    Client(extend::ClientArgs),
+    /// Write the folder of a further node, or of one that replaces another
+    Node(extend::NodeArgs),
+}
+
+/// Runs the command.
+pub fn main(args: &InitArgs) -> CommandResult {
+    // Keys must reach no core dump. Where that cannot be had, they are written to files all the same.
+    let _hardening = consigner_keys::harden_process();
+    match &args.command {
+        None => create::main(&args.create),
+        Some(InitCommand::Renew(args)) => renew::renew(args),
+        Some(InitCommand::Collect(args)) => renew::collect(args),
+        Some(InitCommand::Client(args)) => extend::client(args),
+        Some(InitCommand::Node(args)) => extend::node(args),
+    }
+}

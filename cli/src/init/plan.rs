@@ -1,0 +1,150 @@
+//! What `consigner init` was told. Every text and certificate follows from it; it holds no secret.
+
+use super::host::{Host, NODE_PORTS};
+use crate::exit::{CommandResult, failed, usage};
+use consigner_node::config::{FILE_BYTES_MAX, values};
+use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::net::IpAddr;
+use std::path::Path;
+
+/// Where the plan is kept.
+pub(super) const PLAN_FILE: &str = "plan.json";
+
+/// Common name of the balancer's health checks.
+pub(super) const BALANCER_NAME: &str = "balancer";
+
+/// Files that all nodes have alike. The directory keeps the originals, for further nodes.
+pub(super) const SEALING_KEY: &str = "sealing.key";
+pub(super) const NETWORK_FILE: &str = "network.yaml";
+pub(super) const VAULT_TOKEN: &str = "vault-token";
+pub(super) const VAULT_CA: &str = "vault-ca.pem";
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Plan {
+    pub cluster_id: String,
+    /// A built-in name, or [`NETWORK_FILE`].
+    pub network: String,
+    pub genesis_validators_root: Option<String>,
+    pub genesis_time: Option<u64>,
+    /// In order of id.
+    pub nodes: Vec<Node>,
+    pub clients: Vec<String>,
+    pub admin: String,
+    pub balancer: Host,
+    /// The address from which the balancer sends PROXY headers.
+    pub proxy_from: Option<IpAddr>,
+    /// Who may connect to the nodes.
+    pub allow: Vec<String>,
+    /// Who may read metrics from another machine.
+    pub metrics_from: Vec<String>,
+    pub sealer: Sealer,
+    /// How long certificates are valid; `None` if the operator's own CA signs them.
+    pub days: Option<u16>,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub(super) struct Node {
+    pub id: u64,
+    pub host: Host,
+    /// Nodes on one machine are a trial: each runs in its folder, and keeps its data there.
+    pub runs_in_folder: bool,
+    /// Whether it joins a cluster that exists.
+    pub joins: bool,
+}
+
+#[derive(Debug, Clone, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub(super) enum Sealer {
+    Local,
+    AwsKms { key_id: String, region: String },
+    VaultTransit { address: String, key: String, has_token: bool, has_ca: bool },
+}
+
+impl Node {
+    /// Its name, which is also that of its folder.
+    pub fn name(&self) -> String {
+        format!("node{}", self.id)
+    }
+}
+
+impl Plan {
+    /// Reads the plan, and keeps other runs out of the directory until the returned lock is dropped.
+    pub fn open(dir: &Path) -> CommandResult<(Self, File)> {
+        let file = dir.join(PLAN_FILE);
+        let unreadable = |why| {
+            usage(format!("{} cannot be read: {why}. Name the directory that `consigner init` wrote", file.display()))
+        };
+        let lock = File::open(dir).map_err(unreadable)?;
+        lock.try_lock().map_err(|why| failed(format!("{} is in use by another command: {why}", dir.display())))?;
+        let text = consigner_base::text::read(&file, FILE_BYTES_MAX).map_err(unreadable)?;
+        let damaged = |why| usage(format!("{} is damaged: {why}. Take it from a backup", file.display()));
+        Ok((serde_json::from_str(&text).map_err(damaged)?, lock))
+    }
+
+    /// Refuses hosts and names that cannot work together.
+    pub fn check(&self) -> Result<(), String> {
+        for (index, Node { host, .. }) in self.nodes.iter().enumerate() {
+            for Node { host: other, .. } in &self.nodes[..index] {
+                let both = format!("{} and {}", other.authority(), host.authority());
+                if host.has_ports_of(other) && host.port().abs_diff(other.port()) < NODE_PORTS {
+                    return Err(format!(
+                        "{both} would use the same ports: name each host once, or give ports at least {NODE_PORTS} apart"
+                    ));
+                }
+                if host.is_loopback() != other.is_loopback() {
+                    return Err(format!("{both} cannot call each other: name all hosts as other machines reach them"));
+                }
+            }
+        }
+        if let Some(node) = self.node_at(&self.balancer) {
+            let balancer = self.balancer.authority();
+            return Err(format!("the balancer's {balancer} is a port of {}: give one of them another", node.name()));
+        }
+        let mut taken = vec![BALANCER_NAME];
+        for name in [&self.admin].into_iter().chain(&self.clients) {
+            if taken.iter().any(|other| other.eq_ignore_ascii_case(name)) {
+                return Err(format!(
+                    "the name {name} is taken: clients, administrator and balancer each need their own"
+                ));
+            }
+            taken.push(name);
+        }
+        Ok(())
+    }
+
+    /// The node that listens on this port.
+    pub fn node_at(&self, host: &Host) -> Option<&Node> {
+        let holds = |node: &&Node| host.port().checked_sub(node.host.port()).is_some_and(|above| above < NODE_PORTS);
+        self.nodes.iter().filter(|node| node.host.has_ports_of(host)).find(holds)
+    }
+
+    /// The names by which clients call a node, directly or through the balancer.
+    pub fn api_hosts(&self, node: &Node) -> Vec<String> {
+        let mut hosts = vec![node.host.name.clone()];
+        let loopback = (self.balancer.name == "localhost").then_some("127.0.0.1");
+        for host in [self.balancer.name.as_str()].into_iter().chain(loopback) {
+            if host != node.host.name {
+                hosts.push(host.to_owned());
+            }
+        }
+        hosts
+    }
+
+    /// The files that all nodes have alike.
+    pub fn shared_files(&self) -> Vec<&'static str> {
+        let files = [
+            (NETWORK_FILE, self.network == NETWORK_FILE),
+            (SEALING_KEY, matches!(self.sealer, Sealer::Local)),
+            (VAULT_TOKEN, matches!(self.sealer, Sealer::VaultTransit { has_token: true, .. })),
+            (VAULT_CA, matches!(self.sealer, Sealer::VaultTransit { has_ca: true, .. })),
+        ];
+        files.into_iter().filter_map(|(file, is_used)| is_used.then_some(file)).collect()
+    }
+}
+
+/// Parses the name of a client or an administrator, which also names a folder.
+pub(super) fn holder_name(text: &str) -> Result<String, String> {
+    let name = values::name(text.trim()).filter(|name| name.starts_with(|c: char| c.is_ascii_alphanumeric()));
+    name.ok_or_else(|| "a name has up to 64 letters, digits and ._- and begins with a letter or digit".to_owned())
+}

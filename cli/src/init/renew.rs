@@ -1,0 +1,140 @@
+//! `consigner init renew` and `init collect`: new certificates for the keys that the directory holds.
+
+use super::batch::Batch;
+use super::certificates::{Issuers, place};
+use super::holder::{Ca, Holder};
+use super::plan::Plan;
+use super::steps::Steps;
+use crate::exit::{CommandResult, Exit, usage};
+use crate::output;
+use clap::Args;
+use consigner_base::error::{Context as _, Result, one_line};
+use consigner_base::{bail, pem, time};
+use consigner_net::tls::CertificateInfo;
+use consigner_node::certs::Key;
+use std::path::PathBuf;
+
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  consigner init renew --dir cluster
+
+The old certificates stay valid until they end. Running nodes load the new files without a restart.
+Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (a key is missing).")]
+pub(super) struct RenewArgs {
+    /// Directory that `consigner init` wrote
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// Days for which the certificates are valid [default: as at first]
+    #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..=3650))]
+    days: Option<u16>,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  consigner init collect --dir cluster
+
+It takes requests/NAME.pem for each requests/NAME.csr, and the CAs from ca/nodes.pem, ca/clients.pem and ca/admins.pem.
+Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (each missing or wrong certificate is named).")]
+pub(super) struct CollectArgs {
+    /// Directory that `consigner init --requests` wrote
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+}
+
+pub(super) fn renew(RenewArgs { dir, days }: &RenewArgs) -> CommandResult {
+    let (plan, _lock) = Plan::open(dir)?;
+    let steps = Steps { plan: &plan, dir };
+    let Some(first_days) = plan.days else {
+        return Err(usage(format!(
+            "your own CA signs the certificates of {}: have it sign requests/*.csr again, then run `{}`",
+            dir.display(),
+            steps.collect_command()
+        )));
+    };
+    let holders = Holder::all(&plan);
+    let mut batch = Batch::new(dir);
+    let issuers = Issuers::open(&holders, days.unwrap_or(first_days), &batch)?;
+    let done = for_each(&holders, &mut batch, |holder, key, batch| issuers.issue(holder, key, batch));
+    batch.write()?;
+    if done > 0 {
+        output::line(&format!("Renewed {done} of {} certificates, until {}.", holders.len(), issuers.until()));
+        steps.hand_out();
+    }
+    Ok(Exit::from_failures(holders.len() - done, holders.len()))
+}
+
+pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
+    let (plan, _lock) = Plan::open(dir)?;
+    if plan.days.is_some() {
+        return Err(usage(format!(
+            "{} has CAs of its own, and no requests: use `consigner init renew`",
+            dir.display()
+        )));
+    }
+    let holders = Holder::all(&plan);
+    let mut batch = Batch::new(dir);
+    for ca in Ca::ALL {
+        let file = batch.path(&ca.cert_file());
+        let cure = format!("put the certificate of the CA that signs the {} there", ca.name());
+        pem::certificates(&file).map_err(|error| usage(format!("{}; {cure}", one_line(&error))))?;
+        refuse_key(&batch, &ca.cert_file()).map_err(usage)?;
+    }
+    let done = for_each(&holders, &mut batch, |holder, key, batch| {
+        check_signed(holder, key, batch)?;
+        place(holder, key, &batch.read(&holder.signed_file())?, batch)
+    });
+    batch.write()?;
+    output::line(&format!("Put {done} of {} certificates into their folders.", holders.len()));
+    if done == holders.len() {
+        let steps = Steps { plan: &plan, dir };
+        steps.start();
+        steps.hand_out();
+    }
+    Ok(Exit::from_failures(holders.len() - done, holders.len()))
+}
+
+/// Names each holder for which `certify` fails, and counts the others.
+fn for_each(holders: &[Holder], batch: &mut Batch, certify: impl Fn(&Holder, &Key, &mut Batch) -> Result<()>) -> usize {
+    let mut done = 0;
+    for holder in holders {
+        match Key::read(&batch.path(&holder.key_file)).and_then(|key| certify(holder, &key, batch)) {
+            Ok(()) => done += 1,
+            Err(why) => output::complain(&format!("{} gets no certificate: {why}", holder.title())),
+        }
+    }
+    done
+}
+
+/// Refuses a certificate that does not answer the holder's request.
+fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
+    let path = batch.path(&holder.signed_file());
+    let file = path.display();
+    let cure = format!("have {} signed as it is", holder.request_file());
+    if !path.exists() {
+        bail!("{file} is missing: {cure}");
+    }
+    refuse_key(batch, &holder.signed_file())?;
+    let leaf = pem::certificates(&path)?.first().and_then(|der| CertificateInfo::parse(der));
+    let leaf = leaf.with_context(|| format!("{file} holds no X.509 certificate"))?;
+    if !key.fits(&leaf) {
+        bail!("the first certificate in {file} is for another key: {cure}");
+    }
+    if leaf.name != holder.subject.name {
+        bail!("{file} has the common name {:?}, not {}: {cure}", leaf.name, holder.subject.name);
+    }
+    if let Some(host) = holder.subject.hosts.iter().find(|host| !leaf.is_for(host)) {
+        bail!("{file} is not valid for {host}: {cure}, with its extensions (openssl: -copy_extensions copy)");
+    }
+    if leaf.not_after <= time::now_secs().cast_signed() {
+        bail!("{file} ended at {}: {cure}", time::format_secs(leaf.not_after));
+    }
+    Ok(())
+}
+
+/// The file is copied as it is, and a CA's key must never reach a node.
+fn refuse_key(batch: &Batch, file: &str) -> Result<()> {
+    if batch.read(file)?.contains("PRIVATE KEY-----") {
+        bail!("{} holds a private key: leave only certificates in it", batch.path(file).display());
+    }
+    Ok(())
+}

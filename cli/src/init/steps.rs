@@ -1,0 +1,179 @@
+//! Tells the operator what was written, and the commands that come next.
+
+use super::holder::Holder;
+use super::plan::{Node, Plan, SEALING_KEY, Sealer};
+use super::texts::{HAPROXY_FILE, PROFILE_FILE, config_file, word};
+use crate::output;
+use std::net::IpAddr;
+use std::path::Path;
+
+pub(super) struct Steps<'a> {
+    pub plan: &'a Plan,
+    pub dir: &'a Path,
+}
+
+/// Prints a sentence and its commands.
+fn step(sentence: &str, commands: impl IntoIterator<Item = String>) {
+    output::line(&format!("\n{sentence}"));
+    commands.into_iter().for_each(|command| output::line(&format!("  {command}")));
+}
+
+impl Steps<'_> {
+    /// `until` is when the certificates end, if they are issued.
+    pub fn contents(&self, until: Option<String>) {
+        let plan = self.plan;
+        let row = |path: &str, what: &str| vec![self.dir.join(path).display().to_string(), what.to_owned()];
+        let nodes =
+            plan.nodes.iter().map(|node| row(&node.name(), &format!("/etc/consigner of {}", node.host.authority())));
+        let clients =
+            plan.clients.iter().map(|name| row(&format!("clients/{name}"), "a validator client's certificate"));
+        let mut rows: Vec<_> = nodes.chain(clients).collect();
+        rows.push(row("admin", "the administrator's profile; identity.p12 is for a browser"));
+        rows.push(row("haproxy", "/etc/haproxy of the balancer"));
+        rows.extend(until.as_ref().map(|_| row("ca", "the CAs' keys; they belong on no node")));
+        if matches!(plan.sealer, Sealer::Local) {
+            rows.push(row(SEALING_KEY, "back it up: without it no validator key and no backup opens"));
+        }
+        output::print_table(&["WRITTEN", "FOR"], rows);
+        output::line("\nKeep the directory secret, and offline once the cluster runs.");
+        output::line(&format!("Nodes take connections only from {} (--allow).", plan.allow.join(", ")));
+        if let Some(until) = until {
+            let dir = word(&self.dir.to_string_lossy());
+            output::line(&format!("Certificates end at {until}; `consigner init renew --dir {dir}` renews them."));
+        }
+        if plan.nodes.iter().any(|node| node.runs_in_folder) {
+            output::complain("warning: nodes that share a machine fail together, so this cluster is only a trial");
+        }
+    }
+
+    pub fn have_signed(&self, holders: &[Holder]) {
+        let requests = holders.iter().map(|holder| {
+            let request = self.path(&holder.request_file());
+            format!("{request}, by the CA in {}", self.path(&holder.issuer.cert_file()))
+        });
+        step(
+            "Have each request signed with its names and extensions, and save NAME.pem (leaf first, then intermediate \
+             CAs)\nbeside NAME.csr. Put the CAs' certificates where this list says; the nodes' CA should sign nobody else.",
+            requests,
+        );
+        step("Then put them into the folders:", [self.collect_command()]);
+    }
+
+    pub fn collect_command(&self) -> String {
+        format!("consigner init collect --dir {}", word(&self.dir.to_string_lossy()))
+    }
+
+    pub fn start(&self) {
+        let plan = self.plan;
+        if matches!(plan.sealer, Sealer::VaultTransit { has_token: false, .. }) {
+            step("On each host, put VAULT_TOKEN=.. into /etc/consigner/environment, mode 0600.", []);
+        }
+        let founders = plan.nodes.iter().filter(|node| !node.joins);
+        step("With Consigner installed on each host, start the nodes:", founders.flat_map(|node| self.install(node)));
+        let profile = self.profile();
+        step(
+            "Form the cluster, and import keys:",
+            [
+                format!("consigner cluster init {profile} --wait 2m"),
+                format!("consigner keys import {profile} --from validator_keys --password-file password.txt"),
+            ],
+        );
+        self.start_balancer("Start HAProxy, which loses its former haproxy.cfg", "restart");
+        let url = plan.balancer.url();
+        let check = plan.clients.first().map(|name| {
+            let [ca, cert, key] = ["ca", "cert", "key"].map(|file| self.path(&format!("clients/{name}/{file}.pem")));
+            let list = word(&format!("{url}/api/v1/eth2/publicKeys"));
+            format!("curl --cacert {ca} --cert {cert} --key {key} {list}")
+        });
+        step(&format!("Validator clients call {url}, as this does:"), check);
+    }
+
+    /// How new certificates reach a cluster that runs.
+    pub fn hand_out(&self) {
+        let copies = self.plan.nodes.iter().filter(|node| !node.runs_in_folder).map(|node| {
+            let certificates = format!("{}/*.pem", self.path(&format!("{}/tls", node.name())));
+            if node.host.is_loopback() {
+                return format!("sudo cp {certificates} /etc/consigner/tls/");
+            }
+            format!("scp {certificates} {}", word(&format!("root@{}:/etc/consigner/tls/", node.host.bracketed())))
+        });
+        step("Running nodes load the new certificates without a restart, once these are in their folder tls.", copies);
+        self.update_balancer("Reload HAProxy", "haproxy/consigner", "/etc/haproxy/", "reload");
+        step(&format!("Give each validator client its folder in {} again.", self.path("clients")), []);
+    }
+
+    pub fn admit_client(&self, name: &str) {
+        output::line(&format!("Wrote {}.", self.path(&format!("clients/{name}"))));
+        step(
+            &format!(
+                "Add {name} to api.clients in each running node's consigner.yaml, and restart them one by one.\n\
+                 If a policy is applied, give the client a role there, too."
+            ),
+            [],
+        );
+    }
+
+    /// `outside` is the node's address, if the other nodes do not admit it yet.
+    pub fn join(&self, node: &Node, replaces: Option<u64>, outside: Option<IpAddr>) {
+        let Node { id, host, .. } = node;
+        let profile = self.profile();
+        output::line(&format!("Wrote {}. Repeat there what you have changed on the others.", self.path(&node.name())));
+        if let Some(address) = outside {
+            step(&format!("Add {address} to peer.ip-allowlist of the other nodes, and restart them one by one."), []);
+        }
+        if let Some(old) = replaces {
+            step(&format!("Stop node {old} for good. On its machine, move /etc/consigner and the data away."), []);
+        }
+        let token = self.path(&format!("{}/join-token", node.name()));
+        let change = replaces.map_or_else(|| format!("add --id {id}"), |old| format!("replace --id {old} --with {id}"));
+        let mut commands = vec![format!("consigner cluster join-token {profile} --id {id} --to {token}")];
+        commands.extend(self.install(node));
+        commands.push(format!("consigner cluster {change} {profile} --peer-addr {}", word(&host.peer_addr())));
+        step("With Consigner installed on its host, start the node and let it join:", commands);
+        self.start_balancer("Tell HAProxy", "reload");
+    }
+
+    fn install(&self, node: &Node) -> Vec<String> {
+        let name = node.name();
+        if node.runs_in_folder {
+            let log = self.path(&format!("{name}/log"));
+            return vec![format!("consigner run --config {} 2>>{log} &", self.path(&config_file(node)))];
+        }
+        if node.host.is_loopback() {
+            return vec![format!("sudo sh {}", self.path(&format!("{name}/install.sh")))];
+        }
+        vec![
+            format!("scp -r {} {}", self.path(&name), word(&format!("root@{}:", node.host.bracketed()))),
+            format!("ssh root@{} sh {name}/install.sh", node.host.name),
+        ]
+    }
+
+    fn start_balancer(&self, sentence: &str, verb: &str) {
+        self.update_balancer(sentence, "haproxy", "/etc/", verb);
+    }
+
+    fn update_balancer(&self, sentence: &str, folder: &str, target: &str, verb: &str) {
+        let balancer = &self.plan.balancer;
+        let folder = self.path(folder);
+        if self.plan.nodes.iter().all(|node| node.runs_in_folder) {
+            step("Start HAProxy, or end it and start it again:", [format!("haproxy -f {} &", self.path(HAPROXY_FILE))]);
+        } else if balancer.is_loopback() {
+            let commands = [format!("sudo cp -r {folder} {target}"), format!("sudo systemctl {verb} haproxy")];
+            step(&format!("{sentence} (on each validator client's machine):"), commands);
+        } else {
+            let target = word(&format!("root@{}:{target}", balancer.bracketed()));
+            step(
+                &format!("{sentence}:"),
+                [format!("scp -r {folder} {target}"), format!("ssh root@{} systemctl {verb} haproxy", balancer.name)],
+            );
+        }
+    }
+
+    fn profile(&self) -> String {
+        format!("--profile {}", self.path(PROFILE_FILE))
+    }
+
+    fn path(&self, file: &str) -> String {
+        word(&self.dir.join(file).to_string_lossy())
+    }
+}

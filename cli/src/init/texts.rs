@@ -1,0 +1,224 @@
+//! The text files that follow from a plan: each node's folder, the balancer's file, the administrator's profile.
+
+use super::batch::Batch;
+use super::holder::api_name;
+use super::plan::{Node, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN};
+use consigner_base::error::Result;
+use consigner_node::files::{PUBLIC, SECRET};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+
+pub(super) const PROFILE_FILE: &str = "admin/profile.yaml";
+pub(super) const HAPROXY_FILE: &str = "haproxy/haproxy.cfg";
+
+/// The example is the only source of the balancer's timeouts and checks.
+const HAPROXY_EXAMPLE: &str = include_str!("../../../deploy/haproxy/haproxy.cfg");
+
+/// Where the example expects the balancer's certificates.
+const HAPROXY_CERTIFICATES: &str = "/etc/haproxy/consigner";
+
+const SCRIPT_MODE: u32 = 0o755;
+
+pub(super) fn config_file(node: &Node) -> String {
+    format!("{}/consigner.yaml", node.name())
+}
+
+/// Adds a node's folder, but for its certificates.
+pub(super) fn add_folder(plan: &Plan, node: &Node, batch: &mut Batch) -> Result<()> {
+    let name = node.name();
+    batch.create(&config_file(node), config(plan, node), PUBLIC);
+    batch.create(&format!("{name}/install.sh"), include_str!("install.sh"), SCRIPT_MODE);
+    if matches!(plan.sealer, Sealer::Local) {
+        batch.create(&format!("{name}/credentials.conf"), include_str!("credentials.conf"), PUBLIC);
+    }
+    for file in plan.shared_files() {
+        batch.create(&format!("{name}/{file}"), batch.read(file)?, SECRET);
+    }
+    Ok(())
+}
+
+pub(super) fn config(plan: &Plan, node: &Node) -> String {
+    let Node { id, host, .. } = node;
+    let name = node.name();
+    let listen = |above: u16| SocketAddr::new(listen_address(plan, node), host.port().saturating_add(above));
+    let optional =
+        |key: &str, value: Option<String>| value.map(|value| format!("\n{key}: {value}")).unwrap_or_default();
+    let data_dir = if node.runs_in_folder {
+        "data  # nodes on one machine; under systemd it must be /var/lib/consigner"
+    } else {
+        "/var/lib/consigner  # on a local disk; never copy or restore it"
+    };
+    format!(
+        "# Node {id} of a Consigner cluster. Relative paths start at this file. All settings: consigner run --help
+node:
+  id: {id}  # never used again, not even for a new disk of this machine
+  name: {name}  # the common name of the peer certificate
+  data-dir: {data_dir}
+cluster: {{id: {cluster_id}{join}}}  # the same id on all nodes
+network: {network}{root}{genesis}
+api:  # for validator clients and administrators
+  listen: {api_listen}
+  advertise-url: {url}
+  host-allowlist: {hosts}  # the names by which they call
+  ip-allowlist: {allow}{balancers}
+  clients: {clients}  # the common names that may sign
+  admins: [{admin}]  # may do everything, until a policy is applied
+  follower-requests: forward  # a redirect would bypass the balancer
+  tls: {{cert: tls/{name}-api.pem, key: tls/{name}-api.key, client-ca: tls/clients-ca.pem, admin-ca: tls/admins-ca.pem}}
+peer:  # for the other nodes
+  listen: {peer_listen}
+  advertise: {peer_addr}
+  ip-allowlist: {allow}
+  tls: {{cert: tls/{name}-peer.pem, key: tls/{name}-peer.key, ca: tls/nodes-ca.pem}}
+metrics: {metrics}
+limits: {{identity: {{per-second: 5000, burst: 50000}}}}  # stops a client that runs wild
+keys:
+  sealer: {sealer}
+",
+        cluster_id = quoted(&plan.cluster_id),
+        join = if node.joins { ", join-token-file: join-token" } else { "" },
+        network = plan.network,
+        root = optional("genesis-validators-root", plan.genesis_validators_root.as_ref().map(quoted)),
+        genesis = optional("genesis-time", plan.genesis_time.map(|time| time.to_string())),
+        api_listen = quoted(listen(0)),
+        url = quoted(host.url()),
+        hosts = list(&plan.api_hosts(node)),
+        allow = list(&plan.allow),
+        balancers = optional("  balancers", plan.proxy_from.map(|address| list(&[address]))),
+        clients = list(&plan.clients),
+        admin = quoted(&plan.admin),
+        peer_listen = quoted(listen(1)),
+        peer_addr = quoted(host.peer_addr()),
+        metrics = metrics(plan, node, listen(2)),
+        sealer = sealer(&plan.sealer),
+    )
+}
+
+/// A name may stand for any address of the machine. A socket for IPv6 fails where that is off, so it needs a reason.
+fn listen_address(plan: &Plan, node: &Node) -> IpAddr {
+    let any = if uses_ipv6(plan) { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+    node.host.own_address().unwrap_or(any)
+}
+
+fn uses_ipv6(plan: &Plan) -> bool {
+    plan.allow.iter().any(|network| network.contains(':'))
+}
+
+fn metrics(plan: &Plan, node: &Node, listen: SocketAddr) -> String {
+    let hosts = list(&[&node.host.name]);
+    if !plan.metrics_from.is_empty() {
+        let from = list(&plan.metrics_from);
+        return format!("{{listen: {}, host-allowlist: {hosts}, ip-allowlist: {from}}}  # plain HTTP", quoted(listen));
+    }
+    let remark = "# plain HTTP, for Prometheus on this machine";
+    if node.host.is_loopback() && listen.ip() != Ipv4Addr::LOCALHOST {
+        return format!("{{listen: {}, host-allowlist: {}}}  {remark}", quoted(listen), list(&[listen.ip()]));
+    }
+    format!("{{listen: \"127.0.0.1:{}\"}}  {remark}", listen.port())
+}
+
+fn sealer(sealer: &Sealer) -> String {
+    match sealer {
+        Sealer::Local => {
+            format!(
+                "{{local: {{key-file: {SEALING_KEY}}}}}  # under systemd, the drop-in credentials.conf names the file"
+            )
+        }
+        Sealer::AwsKms { key_id, region } => {
+            format!("{{use: aws-kms, aws-kms: {{key-id: {}, region: {}}}}}", quoted(key_id), quoted(region))
+        }
+        Sealer::VaultTransit { address, key, has_token, has_ca } => {
+            let mut settings = vec![format!("address: {}", quoted(address)), format!("key: {}", quoted(key))];
+            settings.extend(has_token.then(|| format!("token-file: {VAULT_TOKEN}")));
+            settings.extend(has_ca.then(|| format!("ca: {VAULT_CA}")));
+            format!("{{use: vault-transit, vault-transit: {{{}}}}}", settings.join(", "))
+        }
+    }
+}
+
+pub(super) fn profile(plan: &Plan) -> String {
+    let endpoints: Vec<String> = plan.nodes.iter().map(|node| node.host.url()).collect();
+    let members = plan.nodes.iter().map(|node| {
+        let member = format!("{},{},{},{}", node.id, node.name(), node.host.peer_addr(), node.host.url());
+        format!("  - {}\n", quoted(member))
+    });
+    format!(
+        "# For --profile or CONSIGNER_PROFILE. Copied to ~/.config/consigner, this folder is the default.\n\
+         endpoint: {}\nca: ca.pem\ncert: cert.pem\nkey: key.pem\nmembers:  # for `consigner cluster init`\n{}",
+        list(&endpoints),
+        String::from_iter(members)
+    )
+}
+
+/// The example with this cluster's addresses.
+pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
+    let balancer = &plan.balancer;
+    let bind = match balancer.own_address() {
+        Some(address) => SocketAddr::new(address, balancer.port()).to_string(),
+        None if uses_ipv6(plan) => format!("[::]:{} v4v6", balancer.port()),
+        None => format!(":{}", balancer.port()),
+    };
+    let certificates = if plan.nodes.iter().all(|node| node.runs_in_folder) {
+        let dir = dir.canonicalize().or_else(|_| std::path::absolute(dir)).unwrap_or_else(|_| dir.to_owned());
+        word(&dir.join("haproxy/consigner").to_string_lossy())
+    } else {
+        HAPROXY_CERTIFICATES.to_owned()
+    };
+    let adapted = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        ["bind", ..] => Some(format!("    bind {bind}")),
+        ["source", ..] => plan.proxy_from.map(|address| format!("    source {}", SocketAddr::new(address, 0))),
+        ["#", ..] if line.contains("api.balancers") => plan.proxy_from.map(|_| line.to_owned()),
+        ["http-check", "send", ..] => Some(
+            line.replace("/ready", &format!("/ready?cluster={}", plan.cluster_id))
+                .replace("signer.example", &balancer.bracketed()),
+        ),
+        ["default-server", "send-proxy-v2", ..] if plan.proxy_from.is_none() => {
+            Some(line.replace(" send-proxy-v2 check-send-proxy", ""))
+        }
+        ["server", ..] => None,
+        _ => Some(line.replace(HAPROXY_CERTIFICATES, &certificates)),
+    };
+    let head = "# Layer-4 HAProxy for a Consigner cluster: routes to any ready node, and passes TLS through untouched.";
+    let body = HAPROXY_EXAMPLE.lines().skip_while(|line| line.starts_with('#')).filter_map(adapted);
+    let lines = [head.to_owned()].into_iter().chain(body).chain(plan.nodes.iter().map(server));
+    lines.map(|line| line + "\n").collect()
+}
+
+fn server(node: &Node) -> String {
+    let host = &node.host;
+    match host.address() {
+        // HAProxy matches no IP address in a certificate, but it does match the common name.
+        Some(address) => {
+            format!(
+                "    server {} {} verifyhost {}",
+                node.name(),
+                SocketAddr::new(address, host.port()),
+                api_name(node)
+            )
+        }
+        // One name that does not resolve must not keep the balancer from starting.
+        None => format!(
+            "    server {} {} verifyhost {name} check-sni {name} init-addr libc,none",
+            node.name(),
+            host.authority(),
+            name = host.name
+        ),
+    }
+}
+
+/// One word for a shell or for HAProxy.
+pub(super) fn word(text: &str) -> String {
+    if text.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:@".contains(c)) {
+        return text.to_owned();
+    }
+    format!("'{}'", text.replace('\'', r"'\''"))
+}
+
+/// A JSON string is a YAML string, whatever it holds.
+fn quoted(value: impl ToString) -> String {
+    serde_json::Value::from(value.to_string()).to_string()
+}
+
+fn list(items: &[impl ToString]) -> String {
+    format!("[{}]", items.iter().map(|item| quoted(item.to_string())).collect::<Vec<_>>().join(", "))
+}

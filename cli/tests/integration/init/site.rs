@@ -1,0 +1,165 @@
+//! A working directory for `consigner init`, and nodes that run from its folders.
+
+use crate::common::{START, consigner, free_base_port, mainnet, patiently, until};
+use consigner_api::client::ClusterClient;
+use consigner_base::pem;
+use consigner_devnet::signing::{Duty, Signed, public_keys};
+use consigner_net::ClientTls;
+use consigner_net::tls::CertificateInfo;
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command};
+
+pub const PROFILE: &str = "--profile cluster/admin/profile.yaml";
+
+/// Keeps the machine's state out of a test, and the AWS client away from the network.
+pub const VARIABLES: [(&str, &str); 6] = [
+    ("CONSIGNER_DISK_WARN_PERCENT", "98"),
+    ("CONSIGNER_DISK_STOP_PERCENT", "99"),
+    ("CONSIGNER_RAFT_LEADER_WAIT", "5s"),
+    ("AWS_EC2_METADATA_DISABLED", "true"),
+    ("AWS_ACCESS_KEY_ID", "test"),
+    ("AWS_SECRET_ACCESS_KEY", "test"),
+];
+
+pub struct Site {
+    processes: BTreeMap<String, Child>,
+    dir: tempfile::TempDir,
+    base_port: u16,
+}
+
+impl Site {
+    pub fn new() -> Self {
+        Self { processes: BTreeMap::new(), dir: tempfile::tempdir().unwrap(), base_port: free_base_port(5) }
+    }
+
+    pub fn path(&self, file: &str) -> PathBuf {
+        self.dir.path().join(file)
+    }
+
+    pub fn read(&self, file: &str) -> String {
+        std::fs::read_to_string(self.path(file)).unwrap()
+    }
+
+    pub fn write(&self, file: &str, text: &str) {
+        consigner_node::files::replace(&self.path(file), text.as_bytes(), 0o600).unwrap();
+    }
+
+    /// The loopback address of the node at this place, from 1 to 5.
+    pub fn host(&self, place: u16) -> String {
+        format!("127.0.0.1:{}", self.base_port + 10 * (place - 1))
+    }
+
+    pub fn command(&self, line: &str) -> Command {
+        let mut command = consigner();
+        command
+            .args(line.split_whitespace())
+            .current_dir(&self.dir)
+            .envs(VARIABLES)
+            .env("XDG_CONFIG_HOME", self.dir.path());
+        command
+    }
+
+    /// Runs the program, expects this exit code, and returns stdout and stderr.
+    #[track_caller]
+    pub fn ends(&self, code: i32, line: &str) -> String {
+        ended(code, &mut self.command(line))
+    }
+
+    #[track_caller]
+    pub fn shell(&self, script: &str) -> String {
+        ended(0, Command::new("bash").args(["-euc", script]).current_dir(&self.dir))
+    }
+
+    pub fn spawn(&mut self, name: &str, command: &mut Command) {
+        let log = File::create(self.path(&format!("{name}.log"))).unwrap();
+        let child = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
+        assert!(self.processes.insert(name.to_owned(), child).is_none(), "{name} runs twice");
+    }
+
+    pub fn start(&mut self, node: &str) {
+        self.spawn(node, &mut self.command(&format!("run --config cluster/{node}/consigner.yaml")));
+    }
+
+    pub fn kill(&mut self, name: &str) {
+        let mut child = self.processes.remove(name).unwrap();
+        child.kill().unwrap();
+        child.wait().unwrap();
+    }
+
+    /// A caller with the certificate of this folder, and no open connection.
+    pub fn client(&self, folder: &str, host: &str) -> ClusterClient {
+        let [ca, cert, key] = ["ca", "cert", "key"].map(|file| self.path(&format!("cluster/{folder}/{file}.pem")));
+        ClusterClient::new(vec![format!("https://{host}")], &ClientTls { cert, key, ca }, 1).unwrap()
+    }
+
+    pub async fn assert_signs(&self, client: &str, host: &str) {
+        let client = self.client(&format!("clients/{client}"), host);
+        until("a key", START, async || public_keys(&client).await.is_ok_and(|keys| !keys.is_empty())).await;
+        let chain = mainnet();
+        let duty = Duty { public_key: public_keys(&client).await.unwrap()[0], body: chain.randao(1) };
+        let answer = patiently(&client, &duty).await;
+        let Signed::Signature(signature) = answer else { panic!("{answer:?}") };
+        assert!(chain.verify(&duty, &signature).unwrap());
+    }
+
+    pub fn certificate(&self, file: &str) -> CertificateInfo {
+        CertificateInfo::parse(&pem::certificates(&self.path(file)).unwrap()[0]).unwrap()
+    }
+
+    /// Mode and content of every file below a directory.
+    pub fn files(&self, dir: &str) -> BTreeMap<String, (u32, Vec<u8>)> {
+        let file = |name: &str| {
+            let mode = self.path(name).metadata().unwrap().permissions().mode() & 0o777;
+            (name.to_owned(), (mode, std::fs::read(self.path(name)).unwrap()))
+        };
+        self.shell(&format!("find {dir} -type f")).lines().map(file).collect()
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        for child in self.processes.values_mut() {
+            let _ended = child.kill();
+            let _reaped = child.wait();
+        }
+    }
+}
+
+#[track_caller]
+pub fn ended(code: i32, command: &mut Command) -> String {
+    let output = command.output().unwrap();
+    let said = String::from_utf8([output.stdout, output.stderr].concat()).unwrap();
+    assert_eq!(output.status.code(), Some(code), "{:?}: {said}", command.get_args());
+    said
+}
+
+#[track_caller]
+pub fn assert_says(said: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(said.contains(part), "{part:?} is not in: {said}");
+    }
+}
+
+/// The program, or `None` after saying that the test is skipped.
+pub fn installed(program: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let dirs = std::env::split_paths(&path).chain([Path::new("/usr/sbin").to_owned()]);
+    let found = dirs.map(|dir| dir.join(program)).find(|file| file.is_file());
+    if found.is_none() {
+        consigner_base::output::line(&format!("SKIPPED: {program} is not installed"));
+    }
+    found
+}
+
+/// The checks in `doctor --json` that warn or fail, but for those of the machine.
+pub fn objections(report: &str) -> Vec<String> {
+    let report: serde_json::Value = serde_json::from_str(report).unwrap_or_else(|_| panic!("{report}"));
+    let text = |finding: &serde_json::Value, field: &str| finding[field].as_str().unwrap().to_lowercase();
+    let findings = report["findings"].as_array().unwrap().iter();
+    let objected = findings.filter(|finding| matches!(text(finding, "status").as_str(), "warn" | "fail"));
+    let named = objected.map(|finding| format!("{} {}", text(finding, "status"), text(finding, "id")));
+    named.filter(|name| !name.contains(" host.")).collect()
+}
