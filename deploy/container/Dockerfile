@@ -1,0 +1,34 @@
+# From the root of a checkout, with nothing but Docker:
+#   docker build -f deploy/container/Dockerfile -t ghcr.io/consigner/consigner .
+#   docker build -f deploy/container/Dockerfile --target dist --output target/dist .     tarball, package and SBOM
+# `deploy/package --image TAG` builds the last stage from a binary, and pulls nothing.
+
+# A binary built on Debian 12 needs glibc 2.34, which Ubuntu 22.04 and RHEL 9 have, too.
+FROM rust:1.95.0-bookworm AS build
+RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates dpkg-dev python3 xz-utils
+WORKDIR /source
+COPY . .
+ARG SOURCE_DATE_EPOCH
+RUN deploy/package --to /dist \
+    && dpkg-deb --extract /dist/consigner_*.deb /package \
+    && deploy/container/make-root /package/usr /image
+
+FROM scratch AS dist
+COPY --from=build /dist/ /
+
+FROM scratch
+LABEL org.opencontainers.image.title="Consigner" \
+    org.opencontainers.image.description="A highly available remote signer for Ethereum validators" \
+    org.opencontainers.image.source="https://github.com/consigner/consigner" \
+    org.opencontainers.image.licenses="Apache-2.0"
+COPY --from=build /image/root/ /
+# A new volume inherits this owner.
+COPY --from=build --chown=10001:10001 /image/data/ /var/lib/
+ENV CONSIGNER_CONFIG=/etc/consigner/consigner.yaml
+USER 10001:10001
+WORKDIR /var/lib/consigner
+VOLUME /var/lib/consigner
+EXPOSE 9000 9001 9002
+HEALTHCHECK --interval=5s --timeout=5s --start-period=60s CMD ["/usr/bin/consigner", "health"]
+ENTRYPOINT ["/usr/bin/consigner"]
+CMD ["run"]
