@@ -1,0 +1,88 @@
+{{/* The kinds of sealer that the values fill in, as a JSON list. */}}
+{{- define "consigner.sealers" -}}
+{{- $kinds := list -}}
+{{- with .Values.sealer -}}
+{{- if .local.secret }}{{ $kinds = append $kinds "local" }}{{ end -}}
+{{- if .awsKms.keyId }}{{ $kinds = append $kinds "aws-kms" }}{{ end -}}
+{{- if .vaultTransit.address }}{{ $kinds = append $kinds "vault-transit" }}{{ end -}}
+{{- end -}}
+{{- toJson $kinds -}}
+{{- end -}}
+
+{{/* The chart's settings for one node. Takes (list $ MEMBER). */}}
+{{- define "consigner.settings" -}}
+{{- $ := first . -}}
+{{- $member := last . -}}
+{{- $values := $.Values -}}
+node:
+  id: {{ $member.id }}
+  name: {{ $member.pod }}
+  # Below the volume's root, which belongs to Kubernetes.
+  data-dir: /var/lib/consigner/data
+cluster:
+  id: {{ $values.clusterId | quote }}
+  join-token-file: /etc/consigner/join/{{ $member.pod }}
+network: {{ $values.network | default "/etc/consigner/config/network" }}
+{{- range $listener, $_ := include "consigner.listeners" $ | fromYaml }}
+{{ $listener }}:
+  listen: "{{ $values.listenAddress }}:{{ .port }}"
+  host-allowlist: {{ append (include "consigner.hosts" $ | fromJsonArray) $member.host | toJson }}
+  {{- if eq $listener "keymanager" }}
+  enabled: true
+  {{- else if eq $listener "api" }}
+  advertise-url: https://{{ $member.host }}:9000
+  # Clients outside of Kubernetes cannot follow a redirect to a pod.
+  follower-requests: forward
+  # Services learn at once that a pod stops; this is the time for every host's proxy to follow.
+  drain-delay: 4s
+  clients: {{ toJson $values.clients }}
+  admins: {{ toJson $values.admins }}
+  tls:
+    cert: /etc/consigner/tls/api.crt
+    key: /etc/consigner/tls/api.key
+    client-ca: /etc/consigner/tls/client-ca.crt
+    admin-ca: /etc/consigner/tls/admin-ca.crt
+  {{- end }}
+{{- end }}
+peer:
+  listen: "{{ $values.listenAddress }}:9001"
+  advertise: {{ $member.host }}:9001
+  tls:
+    cert: /etc/consigner/tls/{{ $member.pod }}/tls.crt
+    key: /etc/consigner/tls/{{ $member.pod }}/tls.key
+    ca: /etc/consigner/tls/{{ $member.pod }}/ca.crt
+metrics:
+  listen: "{{ $values.listenAddress }}:9002"
+keys:
+  sealer:
+    use: {{ $values.sealer.use | default (include "consigner.sealers" $ | fromJsonArray | first) }}
+    {{- with $values.sealer.local }}{{ if .secret }}
+    local:
+      key-file: /etc/consigner/sealer/{{ .key }}
+    {{- end }}{{ end }}
+    {{- with $values.sealer.awsKms }}{{ if .keyId }}
+    aws-kms:
+      key-id: {{ .keyId | quote }}
+      {{- with .region }}
+      region: {{ quote . }}
+      {{- end }}
+    {{- end }}{{ end }}
+    {{- with $values.sealer.vaultTransit }}{{ if .address }}
+    vault-transit:
+      address: {{ .address | quote }}
+      key: {{ .key | quote }}
+      {{- if .role }}
+      auth: kubernetes
+      role: {{ .role | quote }}
+      jwt-file: /etc/consigner/vault/token
+      {{- end }}
+      {{- if .caSecret }}
+      ca: /etc/consigner/vault/ca.crt
+      {{- end }}
+    {{- end }}{{ end }}
+{{- end -}}
+
+{{/* One node's configuration file. Takes (list $ MEMBER). */}}
+{{- define "consigner.config" -}}
+{{- mergeOverwrite (include "consigner.settings" . | fromYaml) (deepCopy (first .).Values.config) | toYaml -}}
+{{- end -}}

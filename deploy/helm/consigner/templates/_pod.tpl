@@ -1,0 +1,69 @@
+{{/* What the nodes' pods and the Job's have in common. */}}
+{{- define "consigner.pod" -}}
+automountServiceAccountToken: false
+# Kubernetes would set CONSIGNER_* variables for the Services, which the program reads as settings.
+enableServiceLinks: false
+securityContext:
+  runAsNonRoot: true
+  seccompProfile: {type: RuntimeDefault}
+  # Otherwise every start opens the node's private files to the group.
+  fsGroupChangePolicy: OnRootMismatch
+  {{- range $key, $value := .Values.podSecurityContext }}
+  {{- if not (kindIs "invalid" $value) }}
+  {{ $key }}: {{ toJson $value }}
+  {{- end }}
+  {{- end }}
+{{- range $key, $value := pick .Values "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+{{- if $value }}
+{{ $key }}: {{ toJson $value }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "consigner.container" -}}
+{{- $image := .Values.image -}}
+{{- $version := empty $image.digest | ternary (print ":" ($image.tag | default .Chart.AppVersion)) (print "@" $image.digest) -}}
+image: {{ print $image.repository $version | quote }}
+imagePullPolicy: {{ $image.pullPolicy }}
+terminationMessagePolicy: FallbackToLogsOnError
+securityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: {drop: [ALL]}
+{{- end -}}
+
+{{- define "consigner.hasVaultFiles" -}}
+{{- with .Values.sealer.vaultTransit }}{{ if and .address (or .role .caSecret) }}true{{ end }}{{ end -}}
+{{- end -}}
+
+{{/* A container with a node's settings and files. */}}
+{{- define "consigner.nodeContainer" -}}
+{{ include "consigner.container" . }}
+env:
+  - name: POD_NAME
+    valueFrom: {fieldRef: {fieldPath: metadata.name}}
+  - name: POD_IP
+    valueFrom: {fieldRef: {fieldPath: status.podIP}}
+  - name: CONSIGNER_CONFIG
+    value: /etc/consigner/config/$(POD_NAME).yaml
+  # Prometheus asks a pod by its address.
+  - name: CONSIGNER_METRICS_HOST_ALLOWLIST
+    {{- $hosts := list "localhost" "127.0.0.1" "$(POD_IP)" (print "$(POD_NAME)." (include "consigner.podDomain" .)) }}
+    {{- $more := dig "metrics" "host-allowlist" list .Values.config | join "," }}
+    value: {{ has $more (list "*" "all") | ternary $more (append $hosts $more | compact | join ",") | quote }}
+  {{- with .Values.extraEnv }}{{ toYaml . | nindent 2 }}{{ end }}
+resources:
+  {{- toYaml .Values.resources | nindent 2 }}
+volumeMounts:
+  - {name: data, mountPath: /var/lib/consigner}
+  - {name: config, mountPath: /etc/consigner/config, readOnly: true}
+  - {name: tls, mountPath: /etc/consigner/tls, readOnly: true}
+  - {name: join, mountPath: /etc/consigner/join, readOnly: true}
+  {{- if .Values.sealer.local.secret }}
+  - {name: sealer, mountPath: /etc/consigner/sealer, readOnly: true}
+  {{- end }}
+  {{- if include "consigner.hasVaultFiles" . }}
+  - {name: vault, mountPath: /etc/consigner/vault, readOnly: true}
+  {{- end }}
+  {{- with .Values.extraVolumeMounts }}{{ toYaml . | nindent 2 }}{{ end }}
+{{- end -}}

@@ -1,0 +1,128 @@
+{{/* Refuses values that fit the schema but make no working cluster. Each message names the value and the cure. */}}
+{{- define "consigner.validate" -}}
+{{- $problems := list -}}
+{{- range list "cluster" "sealer" "tls" "config" -}}
+{{- $problems = concat $problems (include (print "consigner.problems." .) $ | splitList "\n") -}}
+{{- end -}}
+{{- $lines := list -}}
+{{- range $problems }}{{ with trim . }}{{ $lines = append $lines (print "\n- " .) }}{{ end }}{{ end -}}
+{{- with $lines }}{{ fail (join "" .) }}{{ end -}}
+{{- end -}}
+
+{{- define "consigner.problems.cluster" -}}
+{{- $name := include "consigner.name" . }}
+{{- if not (regexMatch "^[a-z]([-a-z0-9]{0,46}[a-z0-9])?$" $name) }}
+  fullnameOverride: {{ $name }} cannot begin the names of Services; set one of at most 48 letters, digits and dashes, a letter first
+{{- end }}
+{{- if not .Values.clusterId }}
+  clusterId is not set: make one with `openssl rand -hex 16` and keep it with your values
+{{- end }}
+{{- if and .Values.network .Values.networkFile }}
+  network is {{ .Values.network }} and networkFile is set too: remove one
+{{- else if not (or .Values.network .Values.networkFile) }}
+  network is not set: name one, such as mainnet or hoodi, or give networkFile
+{{- else if and .Values.networkFile (not (get .Values.config "genesis-validators-root")) }}
+  networkFile needs config.genesis-validators-root
+{{- end }}
+{{- if eq (mod .Values.replicas 2) 0 }}
+  replicas is {{ .Values.replicas }}: an even number survives no more failures than one fewer; use 1, 3, 5 or 7
+{{- end }}
+{{- if and .Values.restore (gt (int .Values.replicas) 1) }}
+  restore is set and replicas is {{ .Values.replicas }}: each pod would become a cluster of its own; restore with 1, then remove restore and grow
+{{- end }}
+{{- if and .Values.restore .Values.bootstrap.enabled }}
+  restore is set and so is bootstrap.enabled: a restored cluster is formed already; set that to false for good
+{{- end }}
+{{- with .Values.bootstrap.until }}{{ if (toDate "2006-01-02T15:04:05Z07:00" .).IsZero }}
+  bootstrap.until is {{ . }}, which is no time in the calendar
+{{- end }}{{ end }}
+{{- $pods := dict }}
+{{- range until (int .Values.replicas) }}
+{{- $member := include "consigner.member" (list $ .) | fromYaml }}
+{{- with get $pods $member.id }}
+  memberIds: {{ . }} and {{ $member.pod }} both have the id {{ $member.id }}; give the new pod one that was never used
+{{- end }}
+{{- $_ := set $pods $member.id $member.pod }}
+{{- end }}
+{{- range .Values.clients }}{{ if has . $.Values.admins }}
+  clients and admins both name {{ . }}: they have different CAs, so give them different names
+{{- end }}{{ end }}
+{{- range $label, $_ := pick .Values.podLabels "app.kubernetes.io/name" "app.kubernetes.io/instance" "app.kubernetes.io/component" }}
+  podLabels: Services and policies select the pods by {{ $label }}; remove it
+{{- end }}
+{{- if not (or .Values.serviceAccount.create (empty .Values.serviceAccount.annotations)) }}
+  serviceAccount.annotations has no effect while serviceAccount.create is false: annotate your own account
+{{- end }}
+{{- end -}}
+
+{{- define "consigner.problems.sealer" -}}
+{{- $kinds := include "consigner.sealers" . | fromJsonArray }}
+{{- $use := .Values.sealer.use }}
+{{- if not $kinds }}
+  sealer: none is set; give sealer.local.secret, sealer.awsKms.keyId or sealer.vaultTransit.address
+{{- else if and $use (not (has $use $kinds)) }}
+  sealer.use is {{ $use }}, but only {{ join " and " $kinds }} is filled in
+{{- else if and (not $use) (gt (len $kinds) 1) }}
+  sealer.use is not set: choose among {{ join " and " $kinds }}
+{{- end }}
+{{- with .Values.sealer.vaultTransit }}
+{{- if and .address (not .key) }}
+  sealer.vaultTransit.key is not set: name the transit key
+{{- end }}
+{{- if and .address (not .role) (not (dig "keys" "sealer" "vault-transit" "auth" "" $.Values.config)) }}
+  sealer.vaultTransit.role is not set: name the role of Vault's Kubernetes login, or another login in config.keys.sealer.vault-transit.auth
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{- define "consigner.problems.tls" -}}
+{{- $secrets := .Values.tls.secrets }}
+{{- if eq .Values.tls.source "secrets" }}
+{{- range until (int .Values.replicas) }}{{ if ge . (len $secrets.peers) }}
+  tls.secrets.peers: the pod {{ include "consigner.name" $ }}-{{ . }} has no certificate; list one Secret for each of the {{ $.Values.replicas }} replicas
+{{- end }}{{ end }}
+{{- if not $secrets.api }}
+  tls.secrets.api is not set: name the Secret with the certificate that the nodes show to clients
+{{- end }}
+{{- if not $secrets.admin }}
+  tls.secrets.admin is not set: name the Secret with the certificate of {{ first .Values.admins }}
+{{- end }}
+{{- else }}
+{{- range $key, $value := $secrets }}{{ if $value }}
+  tls.secrets.{{ $key }} has no effect while tls.source is cert-manager: set tls.source to secrets
+{{- end }}{{ end }}
+{{- range $key, $callers := pick .Values "clients" "admins" }}{{ range $callers }}
+{{- if not (regexMatch "^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$" .) }}
+  {{ $key }}: {{ quote . }} cannot be part of a Secret's name; use small letters, digits, dots and dashes
+{{- end }}
+{{- end }}{{ end }}
+{{- $issuers := .Values.tls.certManager.issuers }}
+{{- range $role, $issuer := omit $issuers "peer" }}
+{{- if and $issuer $issuers.peer (eq $issuer.name $issuers.peer.name) (eq ($issuer.kind | default "Issuer") ($issuers.peer.kind | default "Issuer")) }}
+  tls.certManager.issuers.peer and .{{ $role }} are both {{ $issuer.name }}: its certificates could pose as nodes; name another for peer, or none
+{{- end }}
+{{- end }}
+{{- end }}
+{{- end -}}
+
+{{/* Settings that other objects depend on, each with the value that sets it. */}}
+{{- define "consigner.problems.config" -}}
+{{- $owned := dict
+  "node.id" "memberIds" "node.name" "fullnameOverride" "node.data-dir" "persistence" "cluster.id" "clusterId"
+  "network" "network" "api.clients" "clients" "api.admins" "admins" "api.advertise-url" "clusterDomain"
+  "peer.listen" "listenAddress" "peer.advertise" "clusterDomain"
+  "metrics.listen" "listenAddress" "metrics.enabled" "listeners.metrics" "api.listen" "listenAddress" }}
+{{- range list "admin" "keymanager" "token-door" }}
+{{- $_ := set $owned (print . ".listen") (print "listeners." . ".enabled") }}
+{{- end }}
+{{- range list "api" "admin" "keymanager" "token-door" }}
+{{- $_ := set $owned (print . ".host-allowlist") "hosts" }}
+{{- end }}
+{{- range $setting, $value := $owned }}
+{{- $path := splitList "." $setting }}
+{{- $section := eq (len $path) 1 | ternary $.Values.config (get $.Values.config (first $path)) }}
+{{- if and (kindIs "map" $section) (hasKey $section (last $path)) }}
+  config.{{ $setting }} is set by the chart: remove it, and see the value {{ $value }}
+{{- end }}
+{{- end }}
+{{- end -}}

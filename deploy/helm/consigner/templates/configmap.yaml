@@ -1,0 +1,13 @@
+apiVersion: v1
+kind: ConfigMap
+metadata:
+  {{- include "consigner.metadata" (list . (include "consigner.name" .)) | nindent 2 }}
+data:
+  {{- range until (int .Values.replicas) }}
+  {{- $member := include "consigner.member" (list $ .) | fromYaml }}
+  {{ $member.pod }}.yaml: |
+    {{- include "consigner.config" (list $ $member) | nindent 4 }}
+  {{- end }}
+  {{- with .Values.networkFile }}
+  network: {{ toJson . }}
+  {{- end }}

@@ -1,0 +1,195 @@
+# The reference of values; docs/KUBERNETES.md is the manual. Required: clusterId, network and a sealer.
+
+# Names this cluster for its whole life: `openssl rand -hex 16`, in quotes.
+clusterId: ""
+
+# mainnet, hoodi, sepolia, holesky, plataberget, gnosis, chiado, lukso or minimal.
+network: ""
+# Instead of a name: the text of the network's config.yaml (--set-file). It needs genesis-validators-root under `config`.
+networkFile: ""
+
+# 1, 3, 5 or 7. After the first start this only starts and stops pods; `consigner cluster` changes the members.
+replicas: 3
+
+# Pod N is member N+1, unless it is listed here. An id is used once, so a pod with a new volume needs another.
+# {"1": 12} makes pod 1 member 12. Adding ten each time keeps clear of the ids of other pods.
+memberIds: {}
+
+# The Job that forms the cluster. `helm install` runs it, and `helm upgrade` only if it has not succeeded yet.
+bootstrap:
+  enabled: true
+  # For `helm template` and Argo CD, to which every render is an install: a time shortly after the first start, such
+  # as "2027-01-31T18:00:00Z", after which the Job is left out. Without it, a render that changes the Job is refused by
+  # Kubernetes, because a second Job could form an empty cluster on lost volumes.
+  until: ""
+
+# Flags of `consigner cluster restore`, which then fills the empty volume before the node starts. Use a new release with
+# a new clusterId, one replica and no bootstrap, and mount the sources with extraVolumes. Remove this after
+# `consigner cluster resume`: the pod cannot restart with it.
+#   restore: [--backup=/backup/file, --passphrase-file=/passphrase/text, --survivor=/old-volume/data, --yes]
+restore: []
+
+# What wraps the keys (docs/KEYS.md). Fill in one. The sealers' other settings go under `config`.
+sealer:
+  # With several, while the master key changes: local, aws-kms or vault-transit.
+  use: ""
+  local:
+    # A Secret of yours with 32 random bytes in hexadecimal. Its files appear in /etc/consigner/sealer.
+    secret: ""
+    key: sealing.key
+  awsKms:
+    # Id, ARN or alias. The role comes from serviceAccount.annotations or from EKS Pod Identity.
+    keyId: ""
+    region: ""
+  vaultTransit:
+    address: ""
+    key: ""
+    # The role of Vault's Kubernetes login, bound to the service account.
+    role: ""
+    # The audience that the role demands, if any.
+    audience: ""
+    # A Secret with Vault's CA in ca.crt; without it, the image's CAs apply.
+    caSecret: ""
+
+# Common names of the certificates that may sign, and of those that may administrate. The Job is the first administrator.
+clients: [validator]
+admins: [admin]
+
+# Further names and addresses under which clients reach the nodes, such as a load balancer's.
+hosts: []
+
+tls:
+  # cert-manager or secrets.
+  source: cert-manager
+  # Issues the Secrets NAME-peer-N, NAME-api, NAME-client-CLIENT and NAME-admin-ADMIN. Nodes reload renewed ones.
+  certManager:
+    # Each is a reference such as {kind: ClusterIssuer, name: vault}, to an issuer that fills ca.crt; for an empty one
+    # the chart makes a CA. `client` also issues the nodes' API certificate. `peer` must sign nobody else.
+    issuers:
+      peer: {}
+      client: {}
+      admin: {}
+    duration: 2160h
+    renewBefore: 1080h
+    # A Secret with the key `password`. With it, clients' Secrets also hold keystore.p12 and truststore.p12.
+    pkcs12PasswordSecret: ""
+  # Secrets of yours, each with tls.crt, tls.key and ca.crt.
+  secrets:
+    # One for each pod, in order: for serverAuth and clientAuth, with the pod's name as common name and
+    # POD.NAME-peer.NAMESPACE.svc.cluster.local as DNS name. Adding one restarts no pod if it is called NAME-peer-N.
+    peers: []
+    # For NAME.NAMESPACE.svc, *.NAME-peer.NAMESPACE.svc.cluster.local, localhost and `hosts`. Its ca.crt holds its own
+    # CA and the clients'.
+    api: ""
+    # The first administrator's. Its ca.crt holds the administrators' CA, and is all that the nodes see of it.
+    admin: ""
+
+# Each listener has a NetworkPolicy, which admits the peers in `from`; an empty list admits nobody. The peer listener
+# (9001) admits only the nodes. Services pass TLS through: nothing in front of them may end it.
+listeners:
+  # Port 9000, Service NAME.
+  api:
+    from:
+      - podSelector: {}
+    service: {type: ClusterIP, annotations: {}}
+  # Port 9002, also for the probes.
+  metrics:
+    from:
+      - namespaceSelector:
+          matchLabels: {kubernetes.io/metadata.name: monitoring}
+  # Port 9003, Service NAME-admin. Without it, the API port serves administrators.
+  admin:
+    enabled: false
+    from: []
+    service: {type: ClusterIP, annotations: {}}
+  # Port 9004, Service NAME-keymanager.
+  keymanager:
+    enabled: false
+    from: []
+    service: {type: ClusterIP, annotations: {}}
+  # Port 9005, Service NAME-token-door: for clients that show a token instead of a certificate.
+  token-door:
+    enabled: false
+    from: []
+    service: {type: ClusterIP, annotations: {}}
+
+networkPolicy:
+  enabled: true
+  # With any rule here, nodes reach only each other, DNS and what the rules allow: KMS, Vault, the archive.
+  egress: []
+
+# Settings of docs/reference/settings.md, merged into each node's file. A change restarts the pods one by one.
+#   config:
+#     log: {format: json}
+#     audit: {files-max: 20}
+config: {}
+
+# Enable the rules and the dashboard in one release only: they cover all clusters that a Prometheus scrapes.
+monitoring:
+  serviceMonitor:
+    enabled: false
+    interval: 15s
+    labels: {}
+  rules:
+    enabled: false
+    labels: {}
+  dashboard:
+    enabled: false
+    labels: {grafana_dashboard: "1"}
+    annotations: {}
+
+image:
+  repository: ghcr.io/consigner/consigner
+  # The chart's appVersion if empty.
+  tag: ""
+  # sha256:.., instead of the tag.
+  digest: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# One volume for each pod, kept when the pod or the release goes. Never fill one from a snapshot.
+persistence:
+  size: 10Gi
+  # The default class if empty.
+  storageClass: ""
+
+# Decrypting a keystore on a node takes 256 MiB. A CPU limit would delay the attestations at the start of each slot.
+resources:
+  requests: {cpu: 250m, memory: 256Mi}
+  limits: {memory: 1Gi}
+
+serviceAccount:
+  create: true
+  # NAME if empty.
+  name: ""
+  # Workload identity, such as eks.amazonaws.com/role-arn.
+  annotations: {}
+
+# required or preferred: no two pods on one host; pods evenly over the zones, which needs hosts with a zone label.
+spread:
+  hosts: required
+  zones: preferred
+nodeSelector: {}
+nodeAffinity: {}
+tolerations: []
+priorityClassName: ""
+
+podLabels: {}
+podAnnotations: {}
+# The pods' user and groups. Set each to null where the platform assigns them, as OpenShift does.
+podSecurityContext:
+  runAsUser: 10001
+  runAsGroup: 10001
+  fsGroup: 10001
+
+# For files and variables that `config` needs. Give a Secret's volume `defaultMode: 0440`.
+extraEnv: []
+extraVolumes: []
+extraVolumeMounts: []
+
+# [::] where pods have IPv6 addresses.
+listenAddress: 0.0.0.0
+clusterDomain: cluster.local
+
+# NAME, which begins the names of all objects: the release's name, with -consigner unless it contains that.
+fullnameOverride: ""
