@@ -1,0 +1,191 @@
+"""What the rendered objects promise."""
+
+import json
+import re
+import subprocess
+import tempfile
+import unittest
+from pathlib import Path
+
+import yaml
+
+from chart import CHART, DEPLOY, NAME, OWN_SECRETS, VARIANTS, Rendered, helm, variants
+
+RESTRICTED = {"allowPrivilegeEscalation": False, "readOnlyRootFilesystem": True, "capabilities": {"drop": ["ALL"]}}
+
+
+def selects(selector, labels):
+    """Whether all labels of the selector are there."""
+    return selector.items() <= labels.items()
+
+
+def projected(pod):
+    """(Secret, key) for each file of the certificates' volume."""
+    [volume] = [volume for volume in pod["spec"]["volumes"] if volume["name"] == "tls"]
+    secrets = [source["secret"] for source in volume["projected"]["sources"]]
+    return {(secret["name"], item["key"]) for secret in secrets for item in secret["items"]}
+
+
+class Chart(unittest.TestCase):
+    def test_lint_finds_nothing(self):
+        for name in ("defaults", "own Secrets", "everything"):
+            done = helm(VARIANTS[name], "lint", "--strict", str(CHART))
+            self.assertEqual(done.returncode, 0, done.stdout + done.stderr)
+
+    def test_the_default_image_is_this_version(self):
+        version = re.search(r'^version = "(.*)"', (DEPLOY.parent / "Cargo.toml").read_text(), re.MULTILINE)[1]
+        [container] = Rendered({}).spec("StatefulSet")["template"]["spec"]["containers"]
+        self.assertEqual(container["image"], f"ghcr.io/consigner/consigner:{version}")
+
+    def test_a_package_holds_all_rules_and_the_dashboard(self):
+        with tempfile.TemporaryDirectory() as scratch:
+            subprocess.run(["helm", "package", CHART, "--destination", scratch], check=True, capture_output=True)
+            [package] = Path(scratch).iterdir()
+            rendered = Rendered(VARIANTS["everything"], chart=package)
+        files = sorted(DEPLOY.glob("prometheus/*.rules.yaml"))
+        groups = [group for file in files for group in yaml.safe_load(file.read_text())["groups"]]
+        self.assertEqual(rendered.spec("PrometheusRule")["groups"], groups)
+        dashboard = rendered.all("ConfigMap")[f"{NAME}-dashboard"]["data"]["consigner.json"]
+        self.assertEqual(json.loads(dashboard), json.loads((DEPLOY / "grafana/consigner.json").read_text()))
+
+    def test_config_is_merged_in(self):
+        config = Rendered(VARIANTS["everything"]).config(1)
+        self.assertEqual(config["node"]["id"], 1000002)
+        self.assertEqual(config["api"]["drain-delay"], "3s")
+        self.assertEqual(config["api"]["clients"], ["vc-1", "vc-2"])
+        self.assertEqual(config["audit"], {"enabled": False})
+
+
+class Availability(unittest.TestCase):
+    def test_the_budget_is_the_quorum(self):
+        for name, rendered in variants():
+            quorum = {1: 1, 3: 2, 5: 3}[rendered.spec("StatefulSet")["replicas"]]
+            self.assertEqual(rendered.spec("PodDisruptionBudget")["minAvailable"], quorum, name)
+
+    def test_pods_start_together_apart_and_keep_their_volumes(self):
+        rendered = Rendered({})
+        nodes = rendered.spec("StatefulSet")
+        self.assertEqual(nodes["podManagementPolicy"], "Parallel")
+        self.assertTrue(rendered.all("Service")[nodes["serviceName"]]["spec"]["publishNotReadyAddresses"])
+        self.assertNotIn("publishNotReadyAddresses", rendered.all("Service")[NAME]["spec"])
+        self.assertEqual(set(nodes["persistentVolumeClaimRetentionPolicy"].values()), {"Retain"})
+        pod = nodes["template"]["spec"]
+        [hosts] = pod["affinity"]["podAntiAffinity"]["requiredDuringSchedulingIgnoredDuringExecution"]
+        self.assertEqual(hosts["topologyKey"], "kubernetes.io/hostname")
+        self.assertEqual(pod["topologySpreadConstraints"][0]["topologyKey"], "topology.kubernetes.io/zone")
+
+    def test_selectors_find_the_nodes_and_not_the_job(self):
+        for name, rendered in variants():
+            nodes = rendered.spec("StatefulSet")
+            selectors = [service["spec"]["selector"] for service in rendered.all("Service").values()]
+            selectors += [policy["spec"]["podSelector"]["matchLabels"] for policy in rendered.all("NetworkPolicy").values()]
+            selectors += [spec["selector"]["matchLabels"] for spec in (nodes, rendered.spec("PodDisruptionBudget"))]
+            selectors += [nodes["template"]["spec"]["topologySpreadConstraints"][0]["labelSelector"]["matchLabels"]]
+            for selector in selectors:
+                self.assertEqual(selector["app.kubernetes.io/instance"], "signer", name)
+                self.assertTrue(selects(selector, nodes["template"]["metadata"]["labels"]), name)
+                self.assertFalse(selects(selector, rendered.spec("Job")["template"]["metadata"]["labels"]), name)
+
+    def test_prometheus_finds_each_node_once_in_the_job_of_the_rules(self):
+        rendered = Rendered(VARIANTS["everything"])
+        monitor = rendered.spec("ServiceMonitor")
+        labels = {name: service["metadata"]["labels"] for name, service in rendered.all("Service").items()}
+        found = [name for name in labels if selects(monitor["selector"]["matchLabels"], labels[name])]
+        self.assertEqual(found, [f"{NAME}-peer"])
+        [endpoint] = monitor["endpoints"]
+        self.assertIn(endpoint["port"], [port["name"] for port in rendered.all("Service")[found[0]]["spec"]["ports"]])
+        self.assertIn({"action": "replace", "targetLabel": "job", "replacement": "consigner"}, endpoint["relabelings"])
+
+    def test_only_a_change_of_settings_restarts_pods(self):
+        def pod(values):
+            return Rendered(values).spec("StatefulSet")["template"]
+
+        self.assertEqual(pod({"replicas": 5, "memberIds": {"0": 11}}), pod({}))
+        self.assertNotEqual(pod({"config": {"log": {"level": "debug"}}}), pod({}))
+        peers = [*OWN_SECRETS["secrets"]["peers"], f"{NAME}-peer-3", f"{NAME}-peer-4"]
+        grown = OWN_SECRETS | {"secrets": OWN_SECRETS["secrets"] | {"peers": peers}}
+        self.assertEqual(pod({"replicas": 5, "tls": grown}), pod({"tls": OWN_SECRETS}))
+
+
+class Bootstrap(unittest.TestCase):
+    NEXT = {"image": {"tag": "next"}, "replicas": 5}
+
+    def test_the_job_is_no_hook_and_stays(self):
+        [job] = Rendered({}).all("Job").values()
+        self.assertNotIn("helm.sh/hook", job["metadata"]["annotations"])
+        self.assertNotIn("ttlSecondsAfterFinished", job["spec"])
+
+    def test_an_upgrade_forms_nothing(self):
+        self.assertEqual(Rendered(self.NEXT, "--is-upgrade").all("Job"), {})
+
+    def test_another_render_makes_no_second_job(self):
+        self.assertEqual(Rendered(self.NEXT).all("Job").keys(), Rendered({}).all("Job").keys())
+
+    def test_the_job_can_be_corrected_until_its_time_is_over(self):
+        ahead = {"bootstrap": {"until": "2999-01-01T00:00:00Z"}}
+        [first] = Rendered(ahead).all("Job")
+        [corrected] = Rendered(ahead | self.NEXT).all("Job")
+        self.assertNotEqual(first, corrected)
+
+    def test_a_restore_runs_as_the_node_with_its_files(self):
+        values = {"restore": ["--yes"], "replicas": 1, "bootstrap": {"enabled": False}}
+        pod = Rendered(values).spec("StatefulSet")["template"]["spec"]
+        [restore] = pod["initContainers"]
+        self.assertEqual(restore["args"], ["cluster", "restore", "--config=$(CONSIGNER_CONFIG)", "--yes"])
+        for part in ("image", "securityContext", "env", "volumeMounts"):
+            self.assertEqual(restore[part], pod["containers"][0][part])
+
+    def test_key_sources_are_taken_once_nothing_can_be_formed(self):
+        source = {"config": {"keys": {"source": {"aws-secrets": {"enabled": True}}}}}
+        for bootstrap in ({"until": "2020-01-01T00:00:00+01:00"}, {"enabled": False}):
+            self.assertEqual(Rendered(source | {"bootstrap": bootstrap}).all("Job"), {})
+
+
+class Security(unittest.TestCase):
+    def test_pods_are_restricted(self):
+        for name, rendered in variants():
+            for kind in ("StatefulSet", "Job"):
+                with self.subTest(name, kind=kind):
+                    pod = rendered.spec(kind)["template"]["spec"]
+                    self.assertIs(pod["securityContext"]["runAsNonRoot"], True)
+                    self.assertEqual(pod["securityContext"]["seccompProfile"], {"type": "RuntimeDefault"})
+                    self.assertIs(pod["automountServiceAccountToken"], False)
+                    self.assertFalse(pod.keys() & {"hostNetwork", "hostPID", "hostIPC", "initContainers"})
+                    for volume in pod["volumes"]:
+                        self.assertLessEqual(volume.keys(), {"name", "configMap", "secret", "projected"})
+                    [container] = pod["containers"]
+                    self.assertEqual(container["securityContext"], RESTRICTED)
+
+    def test_nodes_get_no_key_of_a_ca_or_a_caller_and_the_job_none_of_a_node(self):
+        def keys(kind):
+            return {secret for secret, key in projected(Rendered({}).spec(kind)["template"]) if key == "tls.key"}
+
+        self.assertEqual(keys("StatefulSet"), {f"{NAME}-api", *(f"{NAME}-peer-{ordinal}" for ordinal in range(7))})
+        self.assertEqual(keys("Job"), {f"{NAME}-admin-admin"})
+
+    def test_the_peers_issuer_signs_nobody_else(self):
+        for name in ("defaults", "five, Vault, an issuer"):
+            rendered = Rendered(VARIANTS[name])
+            issuers = {secret: found["spec"]["issuerRef"] for secret, found in rendered.all("Certificate").items()}
+            signed = [secret for secret in issuers if issuers[secret] == issuers[f"{NAME}-peer-0"]]
+            replicas = rendered.spec("StatefulSet")["replicas"]
+            self.assertEqual(signed, [f"{NAME}-peer-{ordinal}" for ordinal in range(replicas)])
+
+    def test_each_listener_has_a_policy_that_names_who_may_call(self):
+        for name, rendered in variants():
+            nodes = rendered.spec("StatefulSet")
+            policies = rendered.all("NetworkPolicy")
+            admitted = {}
+            for port in nodes["template"]["spec"]["containers"][0]["ports"]:
+                self.assertEqual(rendered.config(0)[port["name"]]["listen"], f"0.0.0.0:{port['containerPort']}", name)
+                policy = policies[f"{NAME}-{port['name']}"]["spec"]
+                self.assertEqual(policy["policyTypes"], ["Ingress"], name)
+                for rule in policy.get("ingress", []):
+                    self.assertEqual(rule["ports"], [{"port": port["containerPort"], "protocol": "TCP"}], name)
+                    self.assertTrue(rule["from"], name)
+                    admitted[port["containerPort"]] = rule["from"]
+            self.assertEqual(admitted[9001], [{"podSelector": nodes["selector"]}], name)
+            job = rendered.spec("Job")["template"]
+            [endpoint] = [word for word in job["spec"]["containers"][0]["args"] if word.startswith("--endpoint")]
+            job_port = int(endpoint.rsplit(":", 1)[1])
+            self.assertIn({"podSelector": {"matchLabels": job["metadata"]["labels"]}}, admitted[job_port], name)

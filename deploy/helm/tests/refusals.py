@@ -1,0 +1,64 @@
+"""Bad values are refused by name."""
+
+import os
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+
+from chart import KMS, NAME, OWN_SECRETS, REQUIRED, VAULT, template
+
+HOUSE = {"kind": "ClusterIssuer", "name": "house"}
+
+# Values, and what the message must say.
+MISTAKES = [
+    ({"replicaCount": 3}, "replicaCount"),
+    ({"tls": {"certManager": {"issuer": HOUSE}}}, "issuer"),
+    ({"replicas": "3"}, "replicas"),
+    ({"replicas": 9}, "replicas"),
+    ({"replicas": 4}, "replicas is 4"),
+    ({"clusterId": ""}, "clusterId is not set"),
+    ({"clusterId": "production"}, "clusterId"),
+    ({"network": ""}, "network is not set"),
+    ({"network": "mainet"}, "network"),
+    ({"networkFile": "CONFIG_NAME: x"}, "networkFile is set too"),
+    ({"network": "", "networkFile": "CONFIG_NAME: x"}, "needs config.genesis-validators-root"),
+    ({"sealer": {}}, "sealer: none is set"),
+    ({"sealer": {"awsKms": KMS, **REQUIRED["sealer"]}}, "sealer.use is not set"),
+    ({"sealer": {"awsKms": KMS, "use": "local"}}, "sealer.use is local"),
+    ({"sealer": {"vaultTransit": VAULT | {"role": ""}}}, "sealer.vaultTransit.role"),
+    ({"sealer": {"vaultTransit": VAULT | {"key": ""}}}, "sealer.vaultTransit.key"),
+    ({"replicas": 5, "tls": OWN_SECRETS}, f"the pod {NAME}-3 has no certificate"),
+    ({"tls": {"source": "secrets"}}, "tls.secrets.api is not set"),
+    ({"tls": {"source": "secrets"}}, "tls.secrets.admin is not set"),
+    ({"tls": {"secrets": {"api": "server"}}}, "tls.secrets.api has no effect"),
+    ({"tls": {"certManager": {"issuers": {"peer": HOUSE, "client": HOUSE}}}}, "issuers.peer and .client are both house"),
+    ({"memberIds": {"0": 3}}, f"{NAME}-0 and {NAME}-2 both have the id 3"),
+    ({"clients": []}, "clients"),
+    ({"clients": ["VC 1"]}, 'clients: "VC 1"'),
+    ({"clients": ["admin"]}, "clients and admins both name admin"),
+    ({"hosts": ["signer.example:9000"]}, "hosts"),
+    ({"listeners": {"api": {"from": [{}]}}}, "from"),
+    ({"podSecurityContext": {"runAsUser": 0}}, "runAsUser"),
+    ({"podLabels": {"app.kubernetes.io/name": "x"}}, "podLabels"),
+    ({"serviceAccount": {"create": False, "annotations": {"role": "x"}}}, "serviceAccount.annotations has no effect"),
+    ({"fullnameOverride": "x" * 49}, "fullnameOverride"),
+    ({"bootstrap": {"until": "tomorrow"}}, "until"),
+    ({"bootstrap": {"until": "2027-02-30T00:00:00Z"}}, "bootstrap.until"),
+    ({"restore": ["--yes"], "bootstrap": {"enabled": False}}, "restore is set and replicas is 3"),
+    ({"restore": ["--yes"], "replicas": 1}, "restore is set and so is bootstrap.enabled"),
+    ({"config": {"node": {"id": 1}}}, "config.node.id is set by the chart"),
+    ({"config": {"network": "mainnet"}}, "config.network is set by the chart"),
+    ({"config": {"api": "on"}}, "api"),
+    ({"config": {"keys": {"source": {"keystores-path": "/keys"}}}}, "config.keys.source is set at the first start"),
+    ({"extraEnv": [{"name": "CONSIGNER_KEYS_SOURCE_KEYSTORES_PATH", "value": "/keys"}]}, "KEYSTORES_PATH is set at the first"),
+]
+
+
+class Refusals(unittest.TestCase):
+    def test_each_mistake_is_named(self):
+        with ThreadPoolExecutor(os.cpu_count()) as pool:
+            answers = list(pool.map(template, [values for values, _ in MISTAKES]))
+        for (values, words), done in zip(MISTAKES, answers):
+            with self.subTest(values):
+                self.assertNotEqual(done.returncode, 0)
+                self.assertIn(words, done.stderr.partition("Error:")[2])
+                self.assertNotIn("executing", done.stderr, "a template broke instead of refusing")
