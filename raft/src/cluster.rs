@@ -13,6 +13,7 @@ use crate::proposals::Proposals;
 use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, Routing};
 use crate::rejoin::Rejoin;
 use crate::same_network::SameNetwork;
+use crate::status::activity::ActivityLog;
 use crate::tasks::Tasks;
 use crate::types::{Leadership, Member};
 use consigner_rules::{SignPermit, SignRequest, State};
@@ -37,6 +38,7 @@ pub struct Handles {
     pub(crate) network: SameNetwork,
     pub(crate) disk: DiskGuard,
     pub(crate) outbox: OutboxGuard,
+    pub(crate) activity: ActivityLog,
     /// The open data directory; `shutdown` takes it.
     pub(crate) recovered: std::sync::Mutex<Option<Recovered>>,
     pub(crate) tasks: Tasks,

@@ -70,6 +70,7 @@ pub use restore::backup::{BackupMember, BackupSummary, Maxima, read_backup};
 pub use restore::old_members::ask_old_members;
 pub use restore::take_backup::BackupError;
 pub use same_network::{WrongNetwork, check_noted_network};
+pub use status::activity;
 pub use status::description::{
     CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, JoinTokenHash, SealerHealth, Sealing,
 };

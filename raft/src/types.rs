@@ -1,5 +1,6 @@
 //! Plain values that this crate shares with its callers.
 
+use crate::status::activity::Activity;
 use crate::status::description::Description;
 use consigner_rules::State;
 use serde::{Deserialize, Serialize};
@@ -172,6 +173,9 @@ pub struct NodeStatus {
     /// The surrounding process's description.
     #[serde(default)]
     pub description: Description,
+    /// Only in the answers of [`crate::Cluster::cluster_activity`], and not from earlier versions.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub activity: Option<Box<Activity>>,
 }
 
 /// An answer of the replicated state, and the log index of the entry that it answers: for records, never for a decision.

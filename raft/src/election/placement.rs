@@ -172,6 +172,7 @@ mod tests {
             learners: Vec::new(),
             outbox_rows: 0,
             agrees_to_nothing: None,
+            activity: None,
             description: Description { round_trips_us, prefers_to_lead, ..Description::default() },
         };
         (id, status)

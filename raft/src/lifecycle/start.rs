@@ -32,6 +32,7 @@ use crate::rejoin::quorum::RejoinQuorum;
 use crate::rejoin::watch_voters::watch_voters;
 use crate::rejoin::{Rejoin, handshake, positions};
 use crate::same_network::SameNetwork;
+use crate::status::activity::ActivityLog;
 use crate::tasks::Tasks;
 use crate::types::{Election, Member, Timing};
 use consigner_base::error::{Context as _, Error};
@@ -107,6 +108,7 @@ impl Cluster {
             network: same_network,
             disk: DiskGuard::new(options.disk, options.data_dir),
             outbox: OutboxGuard::new(options.outbox),
+            activity: ActivityLog::new(consigner_base::time::now_ms()),
             recovered: std::sync::Mutex::new(Some(recovered)),
             tasks: Tasks::new(options.on_fatal),
         }));
@@ -125,6 +127,7 @@ impl Cluster {
         self.tasks.spawn("positions", positions::note_positions(self.clone()));
         self.tasks.spawn("elections", self.clone().drive_elections());
         self.tasks.spawn("leader watch", self.clone().watch_leader());
+        self.tasks.spawn("election log", self.clone().note_elections(self.consensus.disk_position().1));
         self.tasks.spawn("disk", self.clone().watch_disk());
         self.tasks.spawn("outbox", self.clone().keep_outbox());
         self.tasks.spawn("lease", keep_lease(self.clone()));

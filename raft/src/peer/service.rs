@@ -158,7 +158,7 @@ impl PeerService {
             wire::BARRIER => answer(&cluster.confirm_together().await),
             wire::SETTLE => answer(&cluster.keyring.wait_for_peer(&cluster.consensus, read(&body)?).await),
             wire::PING => Ok(codec::encode_named(&cluster.pong()).into()),
-            wire::STATUS => Ok(codec::encode_named(&cluster.status()).into()),
+            wire::STATUS => Ok(codec::encode_named(&cluster.status_in(read(&body).unwrap_or(0))).into()),
             wire::RECORDED => self.recorded(&body).await,
             wire::HELLO => match cluster.greet(from, read(&body)?).await {
                 Ok(greeting) => answer(&greeting),

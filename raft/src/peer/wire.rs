@@ -112,6 +112,9 @@ pub struct Append {
 /// Some earlier versions leave their round trips out of a status unless they are asked with this.
 pub const STATUS_FORM: u32 = 2;
 
+/// Asks for a status with the node's activity. Earlier versions answer without it.
+pub const STATUS_FORM_ACTIVITY: u32 = 3;
+
 /// Whether a path requires an admitted start on both ends.
 pub fn requires_admitted_start(path: &str) -> bool {
     !matches!(path, HELLO | HOLDINGS | MEMBERS | FLOOR_DUE | WHO | STATUS | IDENTIFY | TUNNEL)

@@ -1,5 +1,6 @@
 //! The status of this node and of the other members.
 
+pub mod activity;
 pub mod description;
 mod readiness;
 pub mod telemetry;
@@ -10,9 +11,11 @@ use crate::consensus::raft_types::Metrics;
 use crate::peer::latency::Work;
 use crate::peer::network::CALL_TIMEOUT_MIN;
 use crate::peer::wire;
+use crate::status::activity::{ActivityLog, Elected};
 use crate::status::description::{Description, DiskUse};
 use crate::types::{Member, NodeStatus, Role};
 use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
 use openraft::ServerState;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -75,7 +78,40 @@ impl Cluster {
                 .rejoin_waits_for()
                 .or_else(|| self.disk.is_starved().then(|| "its disk is full".to_owned())),
             description,
+            activity: None,
         }
+    }
+
+    /// This node's status in the form that was asked for.
+    pub(crate) fn status_in(&self, form: u32) -> NodeStatus {
+        let read = || Box::new(self.activity.read(now_ms(), self.disk.status().level));
+        NodeStatus { activity: (form == wire::STATUS_FORM_ACTIVITY).then(read), ..self.status() }
+    }
+
+    /// Where this node notes its answers to sign requests.
+    #[must_use]
+    pub fn activity(&self) -> &ActivityLog {
+        &self.activity
+    }
+
+    /// Notes the leader of each term after `known_term`, until it is cancelled.
+    pub(crate) async fn note_elections(self, known_term: u64) {
+        let mut server = self.consensus.raft.server_metrics();
+        loop {
+            let vote = server.borrow_and_update().vote;
+            let leader = vote.leader_id();
+            if vote.is_committed() && leader.term > known_term {
+                self.activity.elected(Elected { time_ms: now_ms(), term: leader.term, leader: leader.node_id });
+            }
+            if server.changed().await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// [`Self::cluster_status`] with each member's activity.
+    pub async fn cluster_activity(&self) -> BTreeMap<u64, Result<NodeStatus, String>> {
+        self.statuses_in(wire::STATUS_FORM_ACTIVITY, self.consensus.applied_members()).await
     }
 
     /// The status of every member, asked over the peer channel; `Err` holds why a member did not answer.
@@ -88,11 +124,19 @@ impl Cluster {
         &self,
         members: impl IntoIterator<Item = (u64, Member)>,
     ) -> BTreeMap<u64, Result<NodeStatus, String>> {
+        self.statuses_in(wire::STATUS_FORM, members).await
+    }
+
+    async fn statuses_in(
+        &self,
+        form: u32,
+        members: impl IntoIterator<Item = (u64, Member)>,
+    ) -> BTreeMap<u64, Result<NodeStatus, String>> {
         let asked = members
             .into_iter()
-            .map(|(id, member)| async move { (id, self.status_within(id, &member, STATUS_DEADLINE).await) });
+            .map(|(id, member)| async move { (id, self.ask_status(form, (id, &member), STATUS_DEADLINE).await) });
         let mut answers: BTreeMap<_, _> = futures::future::join_all(asked).await.into_iter().collect();
-        answers.entry(self.node_id()).or_insert_with(|| Ok(self.status()));
+        answers.entry(self.node_id()).or_insert_with(|| Ok(self.status_in(form)));
         answers
     }
 
@@ -103,10 +147,14 @@ impl Cluster {
         member: &Member,
         timeout: Duration,
     ) -> Result<NodeStatus, String> {
-        if id == self.node_id() {
-            return Ok(self.status());
+        self.ask_status(wire::STATUS_FORM, (id, member), timeout).await
+    }
+
+    async fn ask_status(&self, form: u32, member: (u64, &Member), timeout: Duration) -> Result<NodeStatus, String> {
+        if member.0 == self.node_id() {
+            return Ok(self.status_in(form));
         }
-        let called = self.peers.links.call((id, member), wire::STATUS, &wire::STATUS_FORM, timeout).await;
+        let called = self.peers.links.call(member, wire::STATUS, &form, timeout).await;
         called.map_err(|error| one_line(&error))
     }
 }

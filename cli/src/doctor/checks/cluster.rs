@@ -177,6 +177,7 @@ mod tests {
             learners: vec![],
             outbox_rows: 0,
             agrees_to_nothing: None,
+            activity: None,
             description: consigner_raft::Description::default(),
             rules_max: 1,
         };

@@ -1,0 +1,262 @@
+//! What this node did lately, kept in memory for the status page: answers by minute, refusals, elections.
+
+use crate::disk::guard::DiskLevel;
+use consigner_rules::PublicKey;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, MutexGuard, OnceLock, PoisonError};
+
+/// The length of a minute.
+pub const MINUTE_MS: u64 = 60_000;
+
+/// The minutes that are counted, the running one included.
+pub const MINUTES: u64 = 60;
+
+/// The length of each list.
+const EVENTS_MAX: usize = 8;
+
+/// Names and reasons quote what callers sent.
+const TEXT_CHARS_MAX: usize = 300;
+
+/// Sign requests by their answer.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Counts {
+    /// With a signature.
+    pub signed: u64,
+    /// With 4xx: slashable, forbidden, malformed, or for an unknown key.
+    pub refused: u64,
+    /// With 5xx, or not before the client gave up.
+    pub failed: u64,
+}
+
+impl std::iter::Sum for Counts {
+    fn sum<I: Iterator<Item = Self>>(all: I) -> Self {
+        all.fold(Self::default(), |sum, more| Self {
+            signed: sum.signed.saturating_add(more.signed),
+            refused: sum.refused.saturating_add(more.refused),
+            failed: sum.failed.saturating_add(more.failed),
+        })
+    }
+}
+
+/// The last of a series of like sign requests that got no signature.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Refusal {
+    /// Unix time in milliseconds.
+    pub time_ms: u64,
+    /// The node that answered.
+    pub node: u64,
+    /// The length of the series.
+    pub times: u64,
+    /// The kind of reason, in words that name no key, client or slot.
+    pub cause: String,
+    /// Whether slashing protection refused it.
+    pub slashable: bool,
+    /// Whether the node was at fault, rather than the request.
+    pub failed: bool,
+    /// The signing type, if the body was read.
+    pub signing_type: Option<String>,
+    /// The validator, if the caller was admitted.
+    pub pubkey: Option<PublicKey>,
+    /// The caller, if it was admitted.
+    pub client: Option<String>,
+    /// What the caller was told.
+    pub reason: Option<String>,
+}
+
+/// A leader that took office.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Elected {
+    /// When this node learned of it, in Unix milliseconds.
+    pub time_ms: u64,
+    /// Its term.
+    pub term: u64,
+    /// Its node id.
+    pub leader: u64,
+}
+
+/// What a node adds to its status for the status page.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Activity {
+    /// Its clock, in Unix milliseconds.
+    pub now_ms: u64,
+    /// The start of its process; it remembers nothing earlier.
+    pub since_ms: u64,
+    /// By minutes since 1970; those without requests are left out.
+    pub minutes: BTreeMap<u64, Counts>,
+    /// The last refusals.
+    pub refusals: Vec<Refusal>,
+    /// The last elections.
+    pub elections: Vec<Elected>,
+    /// Whether its disk is past `disk.warn-percent`.
+    pub is_disk_filling: bool,
+    /// What is wrong with its export to the archive.
+    pub export_trouble: Option<String>,
+}
+
+/// A count for each minute of the last hour, without a lock. A cell holds its minute in the upper half.
+struct Ring([AtomicU64; MINUTES as usize]);
+
+impl Ring {
+    const COUNT: u64 = u32::MAX as u64;
+
+    const fn new() -> Self {
+        Self([const { AtomicU64::new(0) }; MINUTES as usize])
+    }
+
+    fn add(&self, minute: u64) {
+        let next = |cell: u64| Some(if cell >> 32 == minute { cell + 1 } else { minute << 32 | 1 });
+        let _always = self.cell(minute).fetch_update(Ordering::Relaxed, Ordering::Relaxed, next);
+    }
+
+    fn get(&self, minute: u64) -> u64 {
+        let cell = self.cell(minute).load(Ordering::Relaxed);
+        if cell >> 32 == minute { cell & Self::COUNT } else { 0 }
+    }
+
+    const fn cell(&self, minute: u64) -> &AtomicU64 {
+        &self.0[(minute % MINUTES) as usize]
+    }
+}
+
+type ExportTrouble = Box<dyn Fn() -> Option<String> + Send + Sync>;
+
+/// Records this node's [`Activity`] in a fixed amount of memory. A signature costs one atomic update.
+pub struct ActivityLog {
+    since_ms: u64,
+    signed: Ring,
+    refused: Ring,
+    failed: Ring,
+    /// A list of their own, so that an outage does not push them out.
+    slashable: Mutex<VecDeque<Refusal>>,
+    other_refusals: Mutex<VecDeque<Refusal>>,
+    elections: Mutex<VecDeque<Elected>>,
+    export_trouble: OnceLock<ExportTrouble>,
+}
+
+impl ActivityLog {
+    pub(crate) fn new(since_ms: u64) -> Self {
+        Self {
+            since_ms,
+            signed: Ring::new(),
+            refused: Ring::new(),
+            failed: Ring::new(),
+            slashable: Mutex::default(),
+            other_refusals: Mutex::default(),
+            elections: Mutex::default(),
+            export_trouble: OnceLock::new(),
+        }
+    }
+
+    /// Counts a signature.
+    pub fn signed(&self, now_ms: u64) {
+        self.signed.add(now_ms / MINUTE_MS);
+    }
+
+    /// Counts and lists a request without a signature. Those of one client and cause form a series; if they are
+    /// slashable, only those of one validator.
+    pub fn not_signed(&self, mut refusal: Refusal) {
+        let ring = if refusal.failed { &self.failed } else { &self.refused };
+        ring.add(refusal.time_ms / MINUTE_MS);
+        refusal.client = refusal.client.map(shortened);
+        refusal.reason = refusal.reason.map(shortened);
+        let mut list = lock(if refusal.slashable { &self.slashable } else { &self.other_refusals });
+        let series = list.iter().position(|last| {
+            (&last.cause, &last.client) == (&refusal.cause, &refusal.client)
+                && (!refusal.slashable || last.pubkey == refusal.pubkey)
+                && refusal.time_ms.saturating_sub(last.time_ms) < MINUTES * MINUTE_MS
+        });
+        refusal.times = series.and_then(|found| list.remove(found)).map_or(1, |last| last.times + 1);
+        list.push_front(refusal);
+        list.truncate(EVENTS_MAX);
+    }
+
+    pub(crate) fn elected(&self, elected: Elected) {
+        let mut list = lock(&self.elections);
+        if list.front().is_none_or(|last| last.term < elected.term) {
+            list.push_front(elected);
+            list.truncate(EVENTS_MAX);
+        }
+    }
+
+    /// Sets who knows [`Activity::export_trouble`]; only the first call counts. `trouble` must not block.
+    pub fn watch_export(&self, trouble: impl Fn() -> Option<String> + Send + Sync + 'static) {
+        self.export_trouble.get_or_init(|| Box::new(trouble));
+    }
+
+    pub(crate) fn read(&self, now_ms: u64, disk: DiskLevel) -> Activity {
+        let running = now_ms / MINUTE_MS;
+        let counts = |minute| Counts {
+            signed: self.signed.get(minute),
+            refused: self.refused.get(minute),
+            failed: self.failed.get(minute),
+        };
+        let hour = (running.saturating_sub(MINUTES - 1)..=running).map(|minute| (minute, counts(minute)));
+        Activity {
+            now_ms,
+            since_ms: self.since_ms,
+            minutes: hour.filter(|(_, counts)| *counts != Counts::default()).collect(),
+            refusals: [&self.slashable, &self.other_refusals].into_iter().flat_map(|list| lock(list).clone()).collect(),
+            elections: lock(&self.elections).iter().copied().collect(),
+            is_disk_filling: disk != DiskLevel::Fine,
+            export_trouble: self.export_trouble.get().and_then(|trouble| trouble()),
+        }
+    }
+}
+
+fn lock<T>(list: &Mutex<T>) -> MutexGuard<'_, T> {
+    list.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn shortened(text: String) -> String {
+    match text.char_indices().nth(TEXT_CHARS_MAX) {
+        Some((end, _)) => format!("{}…", &text[..end]),
+        None => text,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const START: u64 = 30_000_000;
+
+    #[test]
+    fn a_minute_is_forgotten_after_an_hour() {
+        let log = ActivityLog::new(0);
+        let signed = |minute: u64| -> Vec<(u64, u64)> {
+            let minutes = log.read(minute * MINUTE_MS, DiskLevel::Fine).minutes;
+            minutes.into_iter().map(|(minute, counts)| (minute - START, counts.signed)).collect()
+        };
+        for minute in [0, 0, 1] {
+            log.signed((START + minute) * MINUTE_MS + 59_999);
+        }
+        assert_eq!(signed(START + 59), [(0, 2), (1, 1)]);
+        assert_eq!(signed(START + 60), [(1, 1)]);
+        log.signed((START + 60) * MINUTE_MS);
+        assert_eq!(signed(START + 60), [(1, 1), (60, 1)]);
+        assert_eq!(signed(START + 121), []);
+    }
+
+    #[test]
+    fn a_flood_is_counted_whole_takes_bounded_room_and_hides_no_slashable_request() {
+        let log = ActivityLog::new(0);
+        let refusal = Refusal { time_ms: START * MINUTE_MS, ..Refusal::default() };
+        for _ in 0..3 {
+            log.not_signed(Refusal { slashable: true, ..refusal.clone() });
+        }
+        for client in 0..100 {
+            let reason = Some("é".repeat(5_000));
+            log.not_signed(Refusal { failed: true, client: Some(client.to_string()), reason, ..refusal.clone() });
+        }
+        let read = log.read(refusal.time_ms, DiskLevel::Fine);
+        assert_eq!(read.minutes[&START], Counts { signed: 0, refused: 3, failed: 100 });
+        assert_eq!(
+            (read.refusals.len(), read.refusals[0].slashable, read.refusals[0].times),
+            (1 + EVENTS_MAX, true, 3)
+        );
+        assert_eq!(read.refusals[1].reason.as_ref().unwrap().chars().count(), TEXT_CHARS_MAX + 1);
+    }
+}
