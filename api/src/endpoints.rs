@@ -11,7 +11,7 @@ use crate::admission::middleware::Deadline;
 use crate::app::ListenerState;
 use crate::keymanager::{keystores, remotekeys};
 use crate::wire::path;
-use crate::{eth2, health, key_delete};
+use crate::{eth2, health, key_delete, page};
 use axum::routing::{MethodRouter, delete, get, post};
 use consigner_rules::policy::{AdminVerb, KeyManagerVerb, Operation};
 use std::sync::Arc;
@@ -77,13 +77,16 @@ pub(crate) fn key_manager() -> Vec<Endpoint> {
 }
 
 pub(crate) fn administration() -> Vec<Endpoint> {
-    use AdminVerb::{
-        Audit, Cluster, HistoryExport, HistoryImport, KeysDelete, KeysImport, KeysList, KeysRewrap, PolicyRead,
-        PolicyWrite, Reload, Status, Tokens,
-    };
-    let admin = |path, verb, deadline, handler| {
-        endpoint(path, Requirement::Operation(Operation::Admin(verb)), deadline, handler)
-    };
+    [cluster_administration(), content_administration()].into_iter().flatten().collect()
+}
+
+const fn admin(path: &'static str, verb: AdminVerb, deadline: Deadline, handler: Handler) -> Endpoint {
+    endpoint(path, Requirement::Operation(Operation::Admin(verb)), deadline, handler)
+}
+
+/// Reloads, the status, members and backups.
+fn cluster_administration() -> Vec<Endpoint> {
+    use AdminVerb::{Cluster, Reload, Status};
     let membership = |path, read: members::Reader| {
         admin(path, Cluster, LONG, post(move |admin, request| members::change(admin, request, read)))
     };
@@ -97,6 +100,8 @@ pub(crate) fn administration() -> Vec<Endpoint> {
         ),
         admin("/reload", Reload, SHORT, post(reload::post)),
         admin(path::CLUSTER_STATUS, Status, SHORT, get(status::get)),
+        endpoint(path::CLUSTER_OVERVIEW, Requirement::Overview, SHORT, get(status::overview)),
+        endpoint(path::STATUS_PAGE, Requirement::Overview, SHORT, get(page::get)),
         admin(path::CLUSTER_INIT, Cluster, LONG, post(init::post)),
         membership(path::MEMBERS_ADD, members::read_add),
         membership(path::MEMBERS_PROMOTE, members::read_promote),
@@ -116,6 +121,16 @@ pub(crate) fn administration() -> Vec<Endpoint> {
         admin(path::JOIN_TOKENS_REVOKE, Cluster, LONG, post(join_tokens::revoke)),
         admin(path::BACKUP, Cluster, LONG, get(backup::get)),
         admin(path::RESUME, Cluster, LONG, post(resume::post)),
+    ]
+}
+
+/// Histories, keys, the policy, the audit and the archive.
+fn content_administration() -> Vec<Endpoint> {
+    use AdminVerb::{
+        Audit, Cluster, HistoryExport, HistoryImport, KeysDelete, KeysImport, KeysList, KeysRewrap, PolicyRead,
+        PolicyWrite, Status, Tokens,
+    };
+    vec![
         admin(path::HISTORY_EXPORT, HistoryExport, LONG, get(history_export::get)),
         admin(path::HISTORY_IMPORT, HistoryImport, LONG, post(history_import::post)),
         admin(path::HISTORY_RECORDED, HistoryExport, LONG, get(history_recorded::get)),

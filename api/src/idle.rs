@@ -2,7 +2,7 @@
 
 use crate::app::App;
 use crate::cached::Cached;
-use crate::wire::{IdleReason, IdleReport, IdleValidator};
+use crate::wire::{IdleReason, IdleReport, IdleValidator, Validators};
 use consigner_base::time::{format_ms, now_ms};
 use consigner_rules::slashing::AttestationMark;
 use consigner_rules::{Epoch, Network, PublicKey, State};
@@ -20,6 +20,9 @@ const IDLE_NAMED: &str = "consigner_validator_idle";
 
 /// Bounds the series of [`IDLE_NAMED`].
 const NAMED_MAX: usize = 100;
+
+/// The idle validators that an overview names.
+const SUMMARY_MAX: usize = 20;
 
 /// The epochs in which an attestation is expected.
 #[derive(Debug, Clone, Copy)]
@@ -60,6 +63,45 @@ fn start_date(clock: &Network, epoch: Epoch) -> Option<String> {
     clock.epoch_start_ms(epoch).filter(|ms| *ms < u64::MAX).map(format_ms)
 }
 
+fn entry(
+    clock: Option<&Network>,
+    pubkey: PublicKey,
+    mark: Option<AttestationMark>,
+    reason: IdleReason,
+) -> IdleValidator {
+    let last_epoch = mark.map(|mark| mark.max_target);
+    let last_time = clock.zip(last_epoch).and_then(|(clock, epoch)| start_date(clock, epoch));
+    IdleValidator { pubkey, reason, last_epoch, last_time }
+}
+
+/// Counts all validators, and names the first idle ones that the filter `reached` keeps.
+pub(crate) fn summary(app: &App, reached: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>) -> Validators {
+    let clock = app.key_floor.clock.as_deref();
+    let (window, marks) =
+        app.cluster.read(|state| (IdleWindow::new(state, clock, IDLE_EPOCHS), marks(state).collect::<Vec<_>>()));
+    let mut counted = Validators { total: marks.len() as u64, idle_epochs: IDLE_EPOCHS, ..Validators::default() };
+    let mut stopped = Vec::new();
+    let mut others = Vec::new();
+    for (pubkey, mark) in &marks {
+        let (count, list) = match window.judge(*mark) {
+            None if mark.is_some_and(|mark| mark.newest.is_some()) => (&mut counted.attesting, None),
+            None => (&mut counted.unused, None),
+            Some(IdleReason::Stopped) => (&mut counted.stopped, Some(&mut stopped)),
+            Some(IdleReason::Ahead) => (&mut counted.ahead, Some(&mut stopped)),
+            Some(IdleReason::Never | IdleReason::Imported) => (&mut counted.unused, Some(&mut others)),
+        };
+        *count += 1;
+        if let Some(list) = list {
+            list.push(*pubkey);
+        }
+    }
+    let named = reached([stopped, others].concat()).into_iter().take(SUMMARY_MAX).filter_map(|pubkey| {
+        let (_, mark) = marks[marks.binary_search_by_key(&pubkey, |(pubkey, _)| *pubkey).ok()?];
+        Some(entry(clock, pubkey, mark, window.judge(mark)?))
+    });
+    Validators { idle: named.collect(), ..counted }
+}
+
 /// Reports on the keys that the filter `reached` keeps.
 pub(crate) fn report(app: &App, epochs: u64, reached: impl FnOnce(Vec<PublicKey>) -> Vec<PublicKey>) -> IdleReport {
     let clock = app.key_floor.clock.as_deref();
@@ -71,11 +113,7 @@ pub(crate) fn report(app: &App, epochs: u64, reached: impl FnOnce(Vec<PublicKey>
     for pubkey in &reached {
         let Ok(found) = marks.binary_search_by_key(pubkey, |(pubkey, _)| *pubkey) else { continue };
         let mark = marks[found].1;
-        let entry = |reason| {
-            let last_epoch = mark.map(|mark| mark.max_target);
-            let last_time = clock.zip(last_epoch).and_then(|(clock, epoch)| start_date(clock, epoch));
-            IdleValidator { pubkey: *pubkey, reason, last_epoch, last_time }
-        };
+        let entry = |reason| entry(clock, *pubkey, mark, reason);
         match window.judge(mark) {
             Some(reason) => data.push(entry(reason)),
             None if mark.is_some_and(|mark| mark.newest.is_none()) => waiting.push(entry(IdleReason::Imported)),

@@ -1,8 +1,8 @@
 //! Translates HTTP to the handful of calls of the cluster, and back.
 //!
 //! A request passes `admission` (host, path, credentials, permission, rate) and reaches the handler that `endpoints`
-//! names, in `eth2`, `health`, `keymanager` or `admin`. Changes are recorded in the `audit`; `error` has every status
-//! code but 200. `wire` holds the admin API's messages, and `client` calls it.
+//! names, in `eth2`, `health`, `keymanager` or `admin`; `page` shows the `overview`. Changes are recorded in the `audit`;
+//! `error` has every status code but 200. `wire` holds the admin API's messages, and `client` calls it.
 //!
 //! Requests must carry the [`consigner_net::Peer`] in their extensions. No error text holds a secret.
 
@@ -35,6 +35,8 @@ mod keymanager;
 mod limits;
 mod metrics;
 mod offload;
+mod overview;
+mod page;
 mod reload;
 mod router;
 mod secrets;

@@ -7,9 +7,12 @@ use crate::app::{App, ListenerState, NodeReadiness};
 use crate::endpoints::{self, Endpoint};
 use crate::error::ApiError;
 use crate::keymanager::auth::{KeyManagerAuth, KeyManagerListener, KeyManagerPolicy, KeyManagerProof};
+use crate::page;
+use crate::wire::path::TO_STATUS_PAGE;
 use axum::Router;
 use axum::middleware::{from_fn_with_state, map_response};
 use axum::response::Response;
+use axum::routing::any;
 use consigner_net::HostAllowlist;
 use consigner_net::tls::ClientAuth;
 use http::header::WWW_AUTHENTICATE;
@@ -76,6 +79,14 @@ fn assemble(shared: ListenerState, hosts: HostAllowlist, endpoints: Vec<Endpoint
             handler = handler.route_layer(from_fn_with_state(Arc::clone(&shared), middleware::health_check));
         }
         routes = routes.route(path, handler.route_layer(from_fn_with_state((needs, deadline), middleware::enter)));
+    }
+    let has_page = match shared.listener {
+        ListenerKind::Api => shared.app.admin_on_api,
+        ListenerKind::Admin { .. } => true,
+        ListenerKind::KeyManager { .. } | ListenerKind::Token => false,
+    };
+    for path in TO_STATUS_PAGE.into_iter().filter(|_| has_page) {
+        routes = routes.route(path, any(page::lead_there));
     }
     let admission = Admission::new(shared.listener, hosts, shared.app.audit.clone(), Some(Arc::clone(&shared)));
     admitted(admission, routes.with_state(shared))

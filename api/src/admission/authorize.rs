@@ -24,6 +24,8 @@ pub(crate) enum Requirement {
     Operation(Operation),
     /// This operation, checked against local state only: the endpoint must work without a quorum.
     WithoutQuorum(Operation),
+    /// `admin.status`, for an endpoint that is polled: it has a rate of its own, and leaves the caller's alone.
+    Overview,
     /// One of these operations, each from its own allowed addresses.
     Either(Operation, Operation),
 }
@@ -42,6 +44,7 @@ impl Requirement {
         match self {
             Self::Nothing | Self::Either(..) => None,
             Self::Signing => Some(Operation::ListKeys),
+            Self::Overview => Some(Operation::Admin(AdminVerb::Status)),
             Self::Operation(operation) | Self::WithoutQuorum(operation) => Some(operation),
         }
     }
@@ -78,6 +81,9 @@ pub(super) async fn authorize(shared: &ListenerState, caller: &Caller, needs: Re
     let needs_no_quorum = permission.is_ok() && matches!(needs, Requirement::WithoutQuorum(_));
     let decision = permission.and_then(|permission| {
         let rate = permission.rate.map(|Rate { per_second, burst }| RateLimit { burst, per_second });
+        if needs == Requirement::Overview {
+            return shared.limiter.admit_poll(&permission.client);
+        }
         shared.limiter.admit(&permission.client, rate)
     });
     // Cluster calls must work before a cluster exists. But a node without state may also have lost it, so its own
@@ -115,6 +121,7 @@ pub(super) fn authorize_locally(
         Requirement::Either(one, other) => {
             authorizer.may(state, one, None).or_else(|why| authorizer.may(state, other, None).map_err(|_| why))
         }
+        Requirement::Overview => authorizer.may(state, Operation::Admin(AdminVerb::Status), None),
         Requirement::Signing => authorizer.is_known(state),
         Requirement::Nothing => Err("an endpoint for everybody asks for no proof".to_owned()),
     });

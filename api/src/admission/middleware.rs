@@ -3,6 +3,7 @@
 use super::authenticate::authenticate;
 use super::authorize::{NO_CREDENTIALS, Requirement, record_refusal};
 use super::caller::{Caller, unauthenticated};
+use super::cross_site::{CROSS_SITE, is_cross_site};
 use super::drain::{DRAINS_MAX, drained};
 use super::instance;
 use super::listener::ListenerKind;
@@ -13,6 +14,7 @@ use crate::audit::{AuditRateLimit, Auditor, Operation};
 use crate::error::ApiError;
 use crate::eth2::trace::{self, SIGN};
 use crate::health;
+use crate::overview::record;
 use axum::extract::{Request, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
@@ -60,13 +62,14 @@ impl Admission {
         bounds.as_ref().and_then(|bounds| bounds.hosts()).map_or(Ok(()), |hosts| hosts.check(parts))
     }
 
-    /// Checks the host and the source address, and normalises the path.
+    /// Checks the host, the source address and the site that asks, and normalises the path.
     fn check(&self, parts: &mut Parts) -> Result<(), ApiError> {
         if let Err(problem) = self.check_host(parts) {
             self.record_refusal(parts, AuditRateLimit::Hosts, Operation::Host, &problem.to_string());
             let error = ApiError::Host(problem);
             if parts.uri.path().contains(SIGN) {
                 crate::metrics::sign_not_admitted(&error);
+                self.shared.iter().for_each(|shared| record::answered(&shared.app.cluster, None, Some(&error)));
             }
             return Err(error);
         }
@@ -78,6 +81,10 @@ impl Admission {
                        hold it";
             self.record_refusal(parts, AuditRateLimit::Denied, Operation::Access, why);
             return Err(ApiError::Forbidden(why.to_owned()));
+        }
+        if is_cross_site(parts) {
+            self.record_refusal(parts, AuditRateLimit::Denied, Operation::Access, CROSS_SITE);
+            return Err(ApiError::Forbidden(CROSS_SITE.to_owned()));
         }
         Ok(())
     }

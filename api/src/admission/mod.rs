@@ -10,6 +10,7 @@ pub(crate) mod body;
 pub(crate) mod caller;
 mod client;
 pub(crate) mod credentials;
+mod cross_site;
 mod drain;
 pub(crate) mod instance;
 pub(crate) mod key_access;

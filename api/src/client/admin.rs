@@ -2,9 +2,9 @@
 
 use super::{CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
 use crate::admission::instance::{CLUSTER_HEADER, INSTANCE_HEADER};
-use crate::wire::{ClusterInitialised, ClusterStatus, Data, ImportedHistory, InitCluster, InitMember, path};
+use crate::wire::{ClusterInitialised, ClusterStatus, Data, ImportedHistory, InitCluster, InitMember, Overview, path};
 use bytes::Bytes;
-use http::Method;
+use http::{Method, StatusCode};
 use serde::Serialize;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -45,6 +45,21 @@ pub fn are_one_cluster(endpoints: &[Endpoint]) -> bool {
 /// Asks for the status of all members.
 pub async fn status(client: &ClusterClient) -> Result<ClusterStatus, CallError> {
     client.get_json(path::CLUSTER_STATUS, QUICK_TIMEOUT).await?.json()
+}
+
+/// Asks for the status and the overview; an older node has none. Only the endpoints in `alive` are asked, if there are
+/// any: a frozen one would hold up every call.
+pub async fn overview(
+    client: &ClusterClient,
+    alive: &[Endpoint],
+) -> Result<(ClusterStatus, Option<Overview>), CallError> {
+    let mut client = client.clone();
+    client.endpoints.retain(|url| alive.is_empty() || alive.iter().any(|endpoint| endpoint.url == *url));
+    match client.get_json(path::CLUSTER_OVERVIEW, QUICK_TIMEOUT).await {
+        Ok(answer) => Ok((answer.json()?, Some(answer.json()?))),
+        Err(CallError::Status { status: StatusCode::NOT_FOUND, .. }) => Ok((status(&client).await?, None)),
+        Err(error) => Err(error),
+    }
 }
 
 /// Asks every endpoint for its cluster, all at once; those that do not answer are left out.

@@ -9,6 +9,7 @@ use crate::app::ListenerState;
 use crate::audit::{AuditRateLimit, Event, Operation, Outcome};
 use crate::error::ApiError;
 use crate::metrics;
+use crate::overview::record::{self, Asked};
 use consigner_base::trace::annotate;
 use consigner_rules::{PublicKey, SignPermit, SignRequest, SigningType};
 use std::time::Instant;
@@ -70,8 +71,13 @@ impl<'a> SignAttempt<'a> {
             self.time_agreement();
         }
         metrics::sign_answered(self.signing_type, error, self.started.elapsed());
+        record::answered(&self.client.shared.app.cluster, Some(self.request()), error);
         self.log(error);
         self.audit(error);
+    }
+
+    fn request(&self) -> Asked<'_> {
+        Asked { client: &self.client.name, key: self.key, signing_type: self.signing_type }
     }
 
     fn audit(&self, error: Option<&ApiError>) {
@@ -140,6 +146,7 @@ impl<'a> SignAttempt<'a> {
 /// Counts a sign request whose caller was not admitted. Admission has already audited a refusal.
 pub(super) fn not_admitted(shared: &ListenerState, error: &ApiError) {
     metrics::sign_not_admitted(error);
+    record::answered(&shared.app.cluster, None, Some(error));
     if error.is_our_failure() && shared.unanswered_log.may_write() {
         tracing::warn!(reason = error.to_string(), "a duty is not answered");
     }
@@ -162,6 +169,7 @@ impl Drop for SignAttempt<'_> {
             // The slowest requests are those whose client gave up.
             self.time_agreement();
             metrics::sign_abandoned(self.signing_type, self.started.elapsed());
+            record::abandoned(&self.client.shared.app.cluster, self.request());
         }
     }
 }

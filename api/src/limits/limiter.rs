@@ -56,10 +56,14 @@ impl Default for Limits {
 /// The one bucket of a listener.
 const EVERYBODY: &str = "everybody";
 
+/// Overviews for one identity: each asks every member. A page takes one in five seconds, `--watch` one a second.
+const POLLS: RateLimit = RateLimit { per_second: 20, burst: 200 };
+
 /// The rate limiters of one listener.
 pub(crate) struct Limiter {
     per_identity: Option<RateLimit>,
     identities: Buckets,
+    polls: Buckets,
     total: Option<Buckets>,
     failures: Option<FailedCredentialTracker>,
 }
@@ -76,6 +80,7 @@ impl Limiter {
             per_identity: limits.per_identity,
             // A caller without a limit is not counted, so the default is never used.
             identities: Buckets::new(limits.per_identity.unwrap_or_default()),
+            polls: Buckets::new(POLLS),
             total: total.map(Buckets::new),
             failures: limits.failed_credentials.map(FailedCredentialTracker::new),
         }
@@ -93,6 +98,11 @@ impl Limiter {
         if let Some(failures) = self.failures.as_ref().filter(|_| peer.certificate.is_none()) {
             failures.failed(peer.addr.ip(), Instant::now());
         }
+    }
+
+    /// Counts a call for an overview, apart from all other calls: watching must not keep anybody from acting.
+    pub(crate) fn admit_poll(&self, identity: &str) -> Result<(), ApiError> {
+        self.polls.take(identity, Instant::now()).map_err(|seconds| too_many(Exhausted::Identity, seconds))
     }
 
     /// Counts a call of a known caller; `own` is its rate in the policy. Its own bucket comes first, so that a caller

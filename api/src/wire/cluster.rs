@@ -6,7 +6,7 @@ use super::history::Number;
 use consigner_raft::restore::{Ahead, Wait};
 use consigner_raft::{NodeStatus, Role};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 /// Makes a cluster out of configured nodes.
@@ -51,6 +51,15 @@ pub struct ClusterStatus {
 }
 
 impl ClusterStatus {
+    /// What the members answered `node`.
+    pub(crate) fn new(node: u64, answers: BTreeMap<u64, Result<NodeStatus, String>>) -> Self {
+        let member = |(id, answer)| match answer {
+            Ok(status) => MemberStatus { id, status: Some(status), error: None },
+            Err(why) => MemberStatus { id, status: None, error: Some(why) },
+        };
+        Self { node, nodes: answers.into_iter().map(member).collect() }
+    }
+
     /// The member that claims to lead in the greatest term.
     pub fn leader(&self) -> Option<u64> {
         let known = self.nodes.iter().filter_map(|node| node.status.as_ref());

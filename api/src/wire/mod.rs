@@ -7,6 +7,7 @@ mod archive;
 mod cluster;
 mod history;
 mod keys;
+mod overview;
 pub mod path;
 mod policy;
 
@@ -14,6 +15,7 @@ pub use archive::*;
 pub use cluster::*;
 pub use history::*;
 pub use keys::*;
+pub use overview::*;
 pub use policy::*;
 
 use serde::{Deserialize, Serialize};

@@ -2,6 +2,12 @@
 
 /// `GET`: `ClusterStatus`.
 pub const CLUSTER_STATUS: &str = "/admin/v1/cluster/status";
+/// `GET`: `ClusterStatus` and `Overview` in one object.
+pub const CLUSTER_OVERVIEW: &str = "/admin/v1/cluster/overview";
+/// `GET`: the same as a page.
+pub const STATUS_PAGE: &str = "/admin/status";
+/// These lead a browser to the page.
+pub const TO_STATUS_PAGE: [&str; 2] = ["/", "/admin"];
 /// `POST` `InitCluster`: `ClusterInitialised`.
 pub const CLUSTER_INIT: &str = "/admin/v1/cluster/init";
 /// `POST` `NewMember`: `MembershipChange`.

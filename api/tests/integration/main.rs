@@ -17,6 +17,7 @@ mod limits;
 mod listener;
 mod members;
 mod metrics;
+mod page;
 mod permission;
 mod policy;
 mod reload;

@@ -1,0 +1,36 @@
+//! Refuses what another site makes a browser send. A browser that holds a certificate shows it whoever asks.
+
+use crate::wire::path;
+use http::header::{HOST, ORIGIN};
+use http::request::Parts;
+use http::{HeaderValue, Method};
+
+/// The answer to such a request.
+pub(super) const CROSS_SITE: &str = "another site made a browser send this request (see Sec-Fetch-Site or Origin); \
+                                     other sites may only link to /admin/status";
+
+/// Whether the request comes from a page of another origin, and is more than a link to the status page. Other clients
+/// send neither header.
+pub(super) fn is_cross_site(parts: &Parts) -> bool {
+    let header = |name| parts.headers.get(name).map(HeaderValue::as_bytes);
+    let only_reads = matches!(parts.method, Method::GET | Method::HEAD);
+    match header("sec-fetch-site") {
+        Some(b"same-origin" | b"none") => false,
+        Some(_) => {
+            let is_page = parts.uri.path() == path::STATUS_PAGE || path::TO_STATUS_PAGE.contains(&parts.uri.path());
+            !(only_reads && is_page && header("sec-fetch-dest") == Some(b"document"))
+        }
+        // Older browsers name the origin of every request that can change something.
+        None => !only_reads && parts.headers.get(ORIGIN).is_some_and(|origin| !is_own(origin, parts)),
+    }
+}
+
+fn is_own(origin: &HeaderValue, parts: &Parts) -> bool {
+    let authority = parts.uri.authority().map(|authority| authority.as_str().as_bytes());
+    let host = authority.or_else(|| parts.headers.get(HOST).map(HeaderValue::as_bytes));
+    origin
+        .as_bytes()
+        .strip_prefix(b"https://")
+        .zip(host)
+        .is_some_and(|(origin, host)| origin.eq_ignore_ascii_case(host))
+}

@@ -1,0 +1,86 @@
+//! Gathers the facts of the status page. Nothing here needs a quorum, and a silent member costs one second.
+
+mod merge;
+pub(crate) mod record;
+mod sections;
+mod sight;
+#[cfg(test)]
+mod tests;
+mod verdict;
+pub(crate) mod words;
+
+use crate::admission::Admin;
+use crate::error::ApiError;
+use crate::idle;
+use crate::offload::compute;
+use crate::wire::{ClusterStatus, Overview, Refusal};
+use consigner_base::time::now_ms;
+use serde::Serialize;
+use sight::Sight;
+
+/// The one document behind the page and `cluster status --watch`.
+#[derive(Serialize)]
+pub(crate) struct Document {
+    #[serde(flatten)]
+    pub(crate) status: ClusterStatus,
+    #[serde(flatten)]
+    pub(crate) overview: Overview,
+}
+
+/// Asks every member, and leaves out what the caller may not see.
+pub(crate) async fn gather(admin: Admin) -> Result<Document, ApiError> {
+    let cluster = &admin.app.cluster;
+    let mut status = ClusterStatus::new(cluster.node_id(), cluster.cluster_activity().await);
+    compute(move || {
+        let now_ms = now_ms();
+        let nodes = status.nodes.iter_mut().filter_map(|node| node.status.as_mut());
+        nodes.filter_map(|node| node.activity.as_deref_mut()).for_each(|activity| merge::align(activity, now_ms));
+        let overview = overview(&admin, &status, now_ms);
+        // It names every key and client.
+        status.nodes.iter_mut().filter_map(|node| node.status.as_mut()).for_each(|node| node.activity = None);
+        Document { status, overview }
+    })
+    .await
+}
+
+fn overview(admin: &Admin, status: &ClusterStatus, now_ms: u64) -> Overview {
+    let app = &admin.app;
+    let sight = Sight::of(admin);
+    let mut hides_idle = false;
+    let validators = idle::summary(app, |idle| {
+        let count = idle.len();
+        let seen = sight.keys(idle);
+        hides_idle = seen.len() < count;
+        seen
+    });
+    let whole = merge::refusals(status);
+    let refusals: Vec<Refusal> = whole.iter().map(|refusal| sight.redacted(refusal)).collect();
+    let mut overview = Overview {
+        time_ms: now_ms,
+        network: app.identity.network.clone(),
+        members: sections::members(status, &app.cluster.known_members()),
+        minutes: merge::minutes(status, now_ms),
+        keys: sections::keys(status, validators.total),
+        validators,
+        archive: sections::archive(app, status, now_ms),
+        certificates: sections::certificates(status, client_certificates(admin, &sight), now_ms),
+        elections: merge::elections(status),
+        withheld: (hides_idle || refusals != whole).then(|| sight.why_not().to_owned()),
+        refusals,
+        ..Overview::default()
+    };
+    overview.missing = merge::missing(status, &overview);
+    (overview.verdict, overview.findings) = verdict::judge(status, &overview);
+    overview
+}
+
+/// The caller's own certificate, and those that this node has seen lately: owner, purpose and end.
+fn client_certificates(admin: &Admin, sight: &Sight<'_>) -> impl Iterator<Item = (String, String, i64)> {
+    let recent = if sight.sees_clients() { admin.app.recent_callers.list() } else { Vec::new() };
+    let own_name = admin.caller.name();
+    let others = recent.into_iter().map(|recent| recent.caller).filter(move |caller| caller.name() != own_name);
+    let all = others.map(|caller| (caller, "client certificate")).chain([(admin.caller.clone(), "your certificate")]);
+    all.filter_map(|(caller, what)| {
+        Some((caller.name(), what.to_owned(), caller.peer.certificate.as_ref()?.not_after_unix))
+    })
+}

@@ -1,0 +1,71 @@
+//! Notes the answers to sign requests in this node's activity.
+
+use crate::error::ApiError;
+use consigner_base::time::now_ms;
+use consigner_raft::Cluster;
+use consigner_raft::activity::Refusal;
+use consigner_rules::{PublicKey, SigningType, Violation};
+
+/// What is known of a sign request whose caller was admitted.
+#[derive(Clone, Copy)]
+pub(crate) struct Asked<'a> {
+    pub(crate) client: &'a str,
+    pub(crate) key: PublicKey,
+    pub(crate) signing_type: Option<SigningType>,
+}
+
+/// A request was answered.
+pub(crate) fn answered(cluster: &Cluster, asked: Option<Asked<'_>>, error: Option<&ApiError>) {
+    match error {
+        None => cluster.activity().signed(now_ms()),
+        // The leader counts it.
+        Some(ApiError::NotLeader { .. }) => {}
+        Some(error) => cluster.activity().not_signed(Refusal {
+            cause: cause(error).to_owned(),
+            slashable: matches!(error, ApiError::Refused { .. } | ApiError::OtherChain { .. }),
+            failed: error.is_our_failure(),
+            reason: Some(error.to_string()),
+            ..refusal(cluster, asked)
+        }),
+    }
+}
+
+/// The client went away, or the deadline passed.
+pub(crate) fn abandoned(cluster: &Cluster, asked: Asked<'_>) {
+    let cause = "No answer in time".to_owned();
+    cluster.activity().not_signed(Refusal { cause, failed: true, ..refusal(cluster, Some(asked)) });
+}
+
+fn refusal(cluster: &Cluster, asked: Option<Asked<'_>>) -> Refusal {
+    Refusal {
+        time_ms: now_ms(),
+        node: cluster.node_id(),
+        signing_type: asked.and_then(|asked| Some(asked.signing_type?.name().to_owned())),
+        pubkey: asked.map(|asked| asked.key),
+        client: asked.map(|asked| asked.client.to_owned()),
+        ..Refusal::default()
+    }
+}
+
+fn cause(error: &ApiError) -> &'static str {
+    if let ApiError::Refused { violation, .. } = error {
+        return match violation {
+            Violation::DoubleBlock { .. } => "Double block",
+            Violation::BlockBelow { .. } => "Block older than a signed one",
+            Violation::DoubleVote { .. } => "Double vote",
+            Violation::SourceBelow { .. } => "Vote that could surround a signed one",
+            Violation::TargetBelow { .. } => "Vote older than a signed one",
+            Violation::SourceAfterTarget { .. } => "Vote with its source after its target",
+            Violation::HighWatermarkSlot { .. } | Violation::HighWatermarkEpoch { .. } => "Beyond the high watermark",
+        };
+    }
+    match error.outcome() {
+        "refused" => "Request for another chain",
+        "malformed" => "Malformed request",
+        "forbidden" => "Caller not allowed",
+        "too_many" => "Rate limit reached",
+        "unknown_key" => "Unknown key",
+        "unavailable" => "Node could not serve",
+        _ => "Internal error",
+    }
+}

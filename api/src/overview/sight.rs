@@ -1,0 +1,58 @@
+//! Which names a caller may see in an overview: `admin.status` alone shows no key, client or slashing record.
+
+use crate::admission::Admin;
+use crate::admission::key_access::KeyAccess;
+use crate::wire::Refusal;
+use consigner_rules::PublicKey;
+use consigner_rules::policy::{AdminVerb, Operation};
+
+const NOT_GRANTED: &str = "Some names are left out: keys need admin.keys-list, clients admin.policy-read, and full \
+                           reasons admin.history-export as well.";
+const NOT_CURRENT: &str = "Keys and clients are not named: without a quorum this node may not know the newest policy.";
+
+/// What one caller could read on other routes.
+pub(super) struct Sight<'a> {
+    admin: &'a Admin,
+    /// Those routes pass a barrier first; an overview cannot wait for one.
+    is_current: bool,
+}
+
+impl<'a> Sight<'a> {
+    pub(super) fn of(admin: &'a Admin) -> Self {
+        Self { admin, is_current: admin.app.cluster.is_in_contact() }
+    }
+
+    /// Why something is left out.
+    pub(super) const fn why_not(&self) -> &'static str {
+        if self.is_current { NOT_GRANTED } else { NOT_CURRENT }
+    }
+
+    /// Those of `keys` that it may list.
+    pub(super) fn keys(&self, keys: Vec<PublicKey>) -> Vec<PublicKey> {
+        let access = KeyAccess::new(self.admin.authorizer(), Operation::Admin(AdminVerb::KeysList));
+        if self.is_current { access.among(keys) } else { Vec::new() }
+    }
+
+    pub(super) fn sees_clients(&self) -> bool {
+        self.may(AdminVerb::PolicyRead, None)
+    }
+
+    /// A reason may quote the key, the client and the slashing record.
+    pub(super) fn redacted(&self, refusal: &Refusal) -> Refusal {
+        let reaches = |verb| refusal.pubkey.as_ref().is_none_or(|key| self.may(verb, Some(key)));
+        let sees_key = reaches(AdminVerb::KeysList);
+        let sees_client = sees_key && self.sees_clients();
+        Refusal {
+            pubkey: refusal.pubkey.filter(|_| sees_key),
+            client: refusal.client.clone().filter(|_| sees_client),
+            reason: refusal.reason.clone().filter(|_| sees_client && reaches(AdminVerb::HistoryExport)),
+            ..refusal.clone()
+        }
+    }
+
+    fn may(&self, verb: AdminVerb, key: Option<&PublicKey>) -> bool {
+        let authorizer = self.admin.authorizer();
+        self.is_current
+            && self.admin.app.cluster.read(|state| authorizer.may(state, Operation::Admin(verb), key).is_ok())
+    }
+}
