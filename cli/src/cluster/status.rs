@@ -1,12 +1,15 @@
 //! `consigner cluster status`, once or with `--watch`.
 
+#[path = "status_overview.rs"]
+mod overview;
+
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{self, cell};
 use clap::Args;
 use consigner_api::client::admin::{self, Endpoint};
 use consigner_api::client::{CallError, ClusterClient};
-use consigner_api::wire::{ClusterStatus, MemberStatus};
+use consigner_api::wire::{ClusterStatus, MemberStatus, Overview};
 use consigner_base::error::one_line;
 use consigner_base::time;
 use consigner_raft::{Description, NodeStatus, Sealing};
@@ -19,7 +22,7 @@ use std::time::Duration;
 pub(super) struct StatusArgs {
     #[command(flatten)]
     access: AccessArgs,
-    /// Refresh every second until ctrl-c; with --json one line each time
+    /// Add the facts of the status page, and refresh every second until ctrl-c; with --json one line each time
     #[arg(long)]
     watch: bool,
 }
@@ -39,17 +42,23 @@ the endpoints belong to different clusters.";
 /// The refresh interval of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
+/// The pause after a refusal, of which the node's audit log records each.
+const REFUSED_PAUSE: Duration = Duration::from_secs(10);
+
 /// Moves the cursor home and clears the screen.
 const CLEAR: &str = "\u{1b}[H\u{1b}[2J";
 
 /// What the command shows.
 #[derive(serde::Serialize)]
-struct Overview {
+struct Status {
     #[serde(flatten)]
     cluster: ClusterStatus,
     /// Which cluster answers at each endpoint.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     endpoints: Vec<Endpoint>,
+    /// Only with `--watch`, and not from an older node.
+    #[serde(flatten)]
+    overview: Option<Overview>,
 }
 
 pub(super) async fn main(args: &StatusArgs) -> CommandResult {
@@ -66,8 +75,14 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
     Ok(if all_ready && admin::are_one_cluster(&status.endpoints) { Exit::Done } else { Exit::Partly })
 }
 
-async fn fetch(client: &ClusterClient) -> Result<Overview, CallError> {
-    Ok(Overview { endpoints: admin::endpoints(client).await, cluster: admin::status(client).await? })
+async fn fetch(client: &ClusterClient) -> Result<Status, CallError> {
+    Ok(Status { endpoints: admin::endpoints(client).await, cluster: admin::status(client).await?, overview: None })
+}
+
+async fn fetch_overview(client: &ClusterClient) -> Result<Status, CallError> {
+    let endpoints = admin::endpoints(client).await;
+    let (cluster, overview) = admin::overview(client, &endpoints).await?;
+    Ok(Status { cluster, endpoints, overview })
 }
 
 /// Runs until ctrl-c. A failed request is shown and does not end it.
@@ -78,8 +93,11 @@ async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
         tick.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         loop {
             tick.tick().await;
-            let looked = fetch(client).await;
+            let looked = fetch_overview(client).await;
             output::line(&frame(&looked, args.access.json, terminal));
+            if matches!(&looked, Err(error) if !error.may_pass()) {
+                tick.reset_after(REFUSED_PAUSE);
+            }
         }
     };
     tokio::select! {
@@ -89,18 +107,31 @@ async fn watch(args: &StatusArgs, client: &ClusterClient) -> CommandResult {
     Ok(Exit::Done)
 }
 
-fn frame(looked: &Result<Overview, CallError>, json: bool, terminal: bool) -> String {
+fn frame(looked: &Result<Status, CallError>, json: bool, terminal: bool) -> String {
     let text = match looked {
         Ok(status) if json => serde_json::to_string(status).unwrap_or_default(),
-        Ok(status) => format!("{}\n", rendered(status, time::now_secs().cast_signed())),
+        Ok(status) => watched(status, time::now_secs().cast_signed()),
         Err(error) if json => serde_json::json!({"error": one_line(error)}).to_string(),
-        Err(error) => one_line(error),
+        Err(error) => overview::printable(&[format!("{}: {}", time::format_ms(time::now_ms()), one_line(error))]),
     };
     if terminal && !json { format!("{CLEAR}{text}") } else { text }
 }
 
+/// The tables between the verdict and the other facts. The last line repeats the verdict for a terminal that is too short.
+fn watched(status: &Status, now: i64) -> String {
+    let tables = overview::printable(&rendered(status, now).lines().collect::<Vec<_>>());
+    let seen = format!("{} from node {}", time::format_secs(now), status.cluster.node);
+    match &status.overview {
+        Some(facts) => {
+            let last = overview::printable(&[format!("{seen}: {}", facts.verdict.headline)]);
+            format!("{}\n\n{tables}\n\n{}\n{last}\n", overview::verdict(facts), overview::facts(facts))
+        }
+        None => format!("{tables}\n{seen}, which runs an older version and tells no more than this\n"),
+    }
+}
+
 /// Three tables: each member's Raft state, process and timing.
-fn rendered(status: &Overview, now: i64) -> String {
+fn rendered(status: &Status, now: i64) -> String {
     let raft =
         ["NODE", "NAME", "ROLE", "TERM", "LOG", "COMMIT", "APPLIED", "LAG", "SNAPSHOT", "KEYS", "DIGEST", "READY"];
     let process = ["NODE", "VERSION", "RULES", "BOOT", "SEALERS", "ARCHIVE", "CERTIFICATE", "DISK"];

@@ -1,4 +1,5 @@
 use super::*;
+use consigner_api::wire::{Counts, Minute, Refusal};
 use consigner_raft::{CertificateEnd, DiskUse, Member, Role, SealerHealth};
 
 fn status(id: u64, applied: u64, description: Description) -> MemberStatus {
@@ -25,6 +26,7 @@ fn status(id: u64, applied: u64, description: Description) -> MemberStatus {
         outbox_rows: 12,
         agrees_to_nothing: None,
         description,
+        activity: None,
     };
     MemberStatus { id, status: Some(status), error: None }
 }
@@ -50,9 +52,10 @@ fn every_member_has_its_lines_and_warnings_follow() {
         ..Description::default()
     };
     let silent = MemberStatus { id: 3, status: None, error: Some("refused".to_owned()) };
-    let all = Overview {
+    let all = Status {
         cluster: ClusterStatus { node: 1, nodes: vec![status(1, 100, well), status(2, 90, ill), silent] },
         endpoints: vec![],
+        overview: None,
     };
     let text = rendered(&all, 0);
     let lines: Vec<&str> = text.lines().collect();
@@ -73,9 +76,10 @@ fn every_member_has_its_lines_and_warnings_follow() {
 
 #[test]
 fn a_frame_clears_the_screen_of_a_terminal_only() {
-    let status = Ok(Overview {
+    let status = Ok(Status {
         cluster: ClusterStatus { node: 1, nodes: vec![status(1, 1, Description::default())] },
         endpoints: vec![],
+        overview: None,
     });
     assert!(frame(&status, false, true).starts_with(CLEAR));
     assert!(!frame(&status, false, false).contains('\u{1b}'));
@@ -100,4 +104,19 @@ fn endpoints_of_different_clusters_are_named() {
     assert!(lines[0].contains("DIFFERENT CLUSTERS"), "{lines:?}");
     assert_eq!(lines[1..], ["  one: cluster 0xc, instance 0xa", "  other: cluster 0xc, instance 0xb"]);
     assert!(!admin::are_one_cluster(&[at("a", Some("0xc"), None), at("b", Some("0xd"), None)]));
+}
+
+#[test]
+fn a_watch_shows_the_overview_as_plain_text_and_says_when_a_node_has_none() {
+    let cluster = ClusterStatus { node: 1, nodes: vec![status(1, 1, Description::default())] };
+    let mut all = Status { cluster, endpoints: vec![], overview: None };
+    assert!(watched(&all, 0).starts_with("NODE") && watched(&all, 0).contains("runs an older version"));
+    let minute = |signed, complete| Minute { time_ms: 0, counts: Counts { signed, ..Counts::default() }, complete };
+    all.overview = Some(Overview {
+        minutes: vec![minute(0, false), minute(0, true), minute(1, true), minute(50, true), minute(100, true)],
+        refusals: vec![Refusal { client: Some("a\u{1b}[2J\nOK".to_owned()), ..Refusal::default() }],
+        ..Overview::default()
+    });
+    let text = watched(&all, 0);
+    assert!(text.contains("151    ?.▁▄█") && text.contains(r"from a\u{1b}[2J\nOK"), "{text}");
 }

@@ -25,6 +25,7 @@ mod key_floor;
 mod keys;
 mod manual;
 mod network_security;
+mod page;
 mod policy;
 mod released;
 mod restore;
