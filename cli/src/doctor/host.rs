@@ -246,7 +246,7 @@ mod tests {
         let (_dir, host) = machine();
         assert_eq!(host.process(1), None);
         let own = Host::this().process(std::process::id()).unwrap();
-        assert_eq!(own.uid, Some(consigner_keys::source::FileUser::this_process().uid));
+        assert_eq!(own.uid, Some(consigner_keys::FileUser::this_process().uid));
         assert!(own.memlock_max.is_some());
     }
 
