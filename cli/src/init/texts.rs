@@ -120,9 +120,7 @@ fn metrics(plan: &Plan, node: &Node, listen: SocketAddr) -> String {
 fn sealer(sealer: &Sealer) -> String {
     match sealer {
         Sealer::Local => {
-            format!(
-                "{{local: {{key-file: {SEALING_KEY}}}}}  # under systemd, the drop-in credentials.conf names the file"
-            )
+            format!("{{local: {{key-file: {SEALING_KEY}}}}}  # systemd's credential of this name, else the file")
         }
         Sealer::AwsKms { key_id, region } => {
             format!("{{use: aws-kms, aws-kms: {{key-id: {}, region: {}}}}}", quoted(key_id), quoted(region))

@@ -104,12 +104,17 @@ impl Resolver<'_> {
 
     fn local_sealer(&mut self) -> Option<LocalConfig> {
         self.excludes("keys.sealer.local.passphrase-file", "keys.sealer.local.key-file", "a node has one local key");
-        let key_file = self.path("keys.sealer.local.key-file").map(LocalSecret::KeyFile);
-        let passphrase_file = self.path("keys.sealer.local.passphrase-file").map(LocalSecret::PassphraseFile);
+        let settings = self.settings;
+        let file = |text: &str| (!text.is_empty()).then(|| settings.credential_or_path(text));
+        let files = |texts: &[String]| Some(texts.iter().map(|text| settings.credential_or_path(text)).collect());
+        let key_file = self.optional("keys.sealer.local.key-file", file).map(LocalSecret::KeyFile);
+        let passphrase_file = self.optional("keys.sealer.local.passphrase-file", file).map(LocalSecret::PassphraseFile);
         Some(LocalConfig {
             secret: key_file.or(passphrase_file)?,
-            previous_key_files: self.paths("keys.sealer.local.previous-key-files").unwrap_or_default(),
-            previous_passphrase_files: self.paths("keys.sealer.local.previous-passphrase-files").unwrap_or_default(),
+            previous_key_files: self.list("keys.sealer.local.previous-key-files", files).unwrap_or_default(),
+            previous_passphrase_files: self
+                .list("keys.sealer.local.previous-passphrase-files", files)
+                .unwrap_or_default(),
         })
     }
 

@@ -33,6 +33,8 @@ pub struct Settings {
     pub warnings: Vec<String>,
     /// Secrets of Web3Signer's options; no key holds one.
     pub logins: Logins,
+    /// Where systemd has put the credentials of this service.
+    pub credentials_dir: Option<PathBuf>,
 }
 
 /// Logins to sources that Web3Signer's options hold.
@@ -94,6 +96,13 @@ impl Settings {
         self.text(key).map(|text| self.base().join(text))
     }
 
+    /// The systemd credential that `text` names, if there is one; else the path.
+    #[must_use]
+    pub fn credential_or_path(&self, text: &str) -> PathBuf {
+        let credential = self.credentials_dir.as_ref().map(|dir| dir.join(text));
+        credential.filter(|file| file.exists()).unwrap_or_else(|| self.base().join(text))
+    }
+
     /// The directory of the file.
     #[must_use]
     pub fn base(&self) -> &Path {
@@ -142,9 +151,15 @@ impl Settings {
         self.by_path.insert(key.path, Setting { texts, origin });
     }
 
-    /// Takes every `CONSIGNER_` variable that names a key.
+    /// Takes every `CONSIGNER_` variable that names a key, and systemd's `CREDENTIALS_DIRECTORY`.
     pub fn take_environment(&mut self, variables: impl IntoIterator<Item = (String, String)>) {
-        for (name, text) in variables.into_iter().filter(|(name, _)| name.starts_with(VARIABLE_PREFIX)) {
+        for (name, text) in variables {
+            if name == "CREDENTIALS_DIRECTORY" && !text.is_empty() {
+                self.credentials_dir = Some(PathBuf::from(&text));
+            }
+            if !name.starts_with(VARIABLE_PREFIX) {
+                continue;
+            }
             if let Some(key) = KEYS.iter().find(|key| key.variable() == name) {
                 self.set(key, &text, Origin::Variable(name));
                 continue;

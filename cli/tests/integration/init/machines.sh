@@ -27,12 +27,10 @@ on() {
 start_node() {
     local line name
     if [ -e /run/consigner.pid ]; then return; fi
-    install -d -m 0500 -o consigner /run/credentials/consigner.service
+    export CREDENTIALS_DIRECTORY=/run/credentials/consigner.service
+    install -d -m 0500 -o consigner $CREDENTIALS_DIRECTORY
     while IFS='=' read -r name line; do
-        case $name in
-        LoadCredential) install -m 0400 -o consigner "${line#*:}" "/run/credentials/consigner.service/${line%%:*}" ;;
-        Environment) export "${line?}" ;;
-        esac
+        [ "$name" != LoadCredential ] || install -m 0400 -o consigner "${line#*:}" "$CREDENTIALS_DIRECTORY/${line%%:*}"
     done </etc/systemd/system/consigner.service.d/credentials.conf
     line=$(sed -n 's/^ExecStart=//p' $site/consigner.service)
     setpriv --reuid consigner --regid consigner --clear-groups sh -c "exec $line" &>/var/lib/consigner.log &

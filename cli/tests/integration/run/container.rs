@@ -93,6 +93,23 @@ fn keys_fit_into_sixteen_locked_pages_and_none_is_a_warning() {
     assert!(metrics.contains("consigner_key_memory_locked 0") && log.contains("memlock limit is 0 KiB"), "{log}");
 }
 
+#[test]
+fn a_credential_stands_in_only_for_the_sealing_key_of_its_name() {
+    let dir = tempfile::tempdir().unwrap();
+    cluster_of_one(dir.path());
+    let credentials = dir.path().join("credentials");
+    std::fs::create_dir(&credentials).unwrap();
+    std::fs::rename(dir.path().join("sealing.key"), credentials.join("sealing.key")).unwrap();
+    let starts_with_key = |name: &str| {
+        let mut command = consigner();
+        command.args(["config", "check", "--config"]).arg(dir.path().join("node1/config.yaml"));
+        command.env("CREDENTIALS_DIRECTORY", &credentials).env("CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE", name);
+        command.output().unwrap().status.success()
+    };
+    assert!(starts_with_key("sealing.key"));
+    assert!(!starts_with_key("next.key"));
+}
+
 /// The access control list that systemd puts on a credential of root: one user may read it.
 fn credential_acl(uid: u32) -> Vec<u8> {
     let entries =
