@@ -53,7 +53,7 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
     let client = args.access.admin()?;
     let outcome = match args.wait {
         Some(wait) => form_within(wait, &client, &members).await?,
-        None => form_at_once(&client, &members).await?,
+        None => form_at_once(&client, &members, !args.access.members()?.is_empty()).await?,
     };
     let (cluster, state) = match outcome {
         Outcome::Formed(cluster) => (cluster, "is initialised"),
@@ -73,11 +73,16 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-/// Skips endpoints that do not answer, as every command does.
-async fn form_at_once(client: &ClusterClient, members: &[InitMember]) -> Result<Outcome, CallError> {
+/// Skips endpoints that do not answer, as every command does; but if a profile says that they are the members, a silent
+/// one may hold the cluster.
+async fn form_at_once(client: &ClusterClient, members: &[InitMember], all_must_answer: bool) -> CommandResult<Outcome> {
     match existing(client, members).await {
         Ok(Some(found)) => Ok(found),
-        Ok(None) | Err(_) => admin::initialise(client, members).await.map(Outcome::Formed),
+        Err(error) if all_must_answer => Err(failed(format!(
+            "{}. It may hold a cluster, so none is formed: start every node, then repeat",
+            one_line(&error)
+        ))),
+        Ok(None) | Err(_) => Ok(Outcome::Formed(admin::initialise(client, members).await?)),
     }
 }
 

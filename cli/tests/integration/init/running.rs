@@ -23,6 +23,11 @@ async fn a_cluster_is_formed_once_and_a_lost_node_is_replaced() {
     site.start("node1");
     site.start("node2");
     assert_says(&site.ends(1, &format!("cluster init {PROFILE} --wait 1s")), &["no cluster after 1 s"]);
+    wait_for(&site, &hosts[0]);
+    assert_says(
+        &site.ends(1, &format!("cluster init {PROFILE} --member {}", first_member(&site))),
+        &["none is formed"],
+    );
 
     let form = format!("cluster init {PROFILE} --wait 2m");
     let mut waiting = site.command(&form).spawn().unwrap();
@@ -61,9 +66,13 @@ fn no_second_cluster_beside_an_empty_node(site: &Site, form: &str) {
     wait_for(site, &first);
     let status = site.ends(0, &format!("{form} --endpoint {first}"));
     assert_says(&status, &["was initialised before"]);
-    let profile = site.read("cluster/admin/profile.yaml");
-    let alone = profile.lines().find_map(|line| line.strip_prefix("  - ")).unwrap().trim_matches('"');
+    let alone = first_member(site);
     assert_says(&site.ends(1, &format!("cluster init {PROFILE} --member {alone}")), &["no other is formed"]);
+}
+
+fn first_member(site: &Site) -> String {
+    let profile = site.read("cluster/admin/profile.yaml");
+    profile.lines().find_map(|line| line.strip_prefix("  - ")).unwrap().trim_matches('"').to_owned()
 }
 
 /// Waits until a node that is in no cluster answers.
