@@ -10,8 +10,8 @@ use crate::output;
 use clap::Args;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::{bail, pem, time};
-use consigner_net::tls::CertificateInfo;
-use consigner_node::certs::Key;
+use consigner_net::tls::{CertificateInfo, Side, verify_chain};
+use consigner_node::certs::{Key, Usage};
 use std::path::PathBuf;
 
 #[derive(Debug, Args)]
@@ -79,6 +79,7 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
         pem::certificates(&file).map_err(|error| usage(format!("{}; {cure}", one_line(&error))))?;
         refuse_key(&batch, &ca.cert_file()).map_err(usage)?;
     }
+    let is_renewal = holders.iter().all(|holder| batch.path(&holder.cert_file).exists());
     let done = for_each(&holders, &mut batch, |holder, key, batch| {
         check_signed(holder, key, batch)?;
         place(holder, key, &batch.read(&holder.signed_file())?, batch)
@@ -87,7 +88,9 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
     output::line(&format!("Put {done} of {} certificates into their folders.", holders.len()));
     if done == holders.len() {
         let steps = Steps { plan: &plan, dir };
-        steps.start();
+        if !is_renewal {
+            steps.start();
+        }
         steps.hand_out();
     }
     Ok(Exit::from_failures(holders.len() - done, holders.len()))
@@ -127,6 +130,15 @@ fn check_signed(holder: &Holder, key: &Key, batch: &Batch) -> Result<()> {
     }
     if leaf.not_after <= time::now_secs().cast_signed() {
         bail!("{file} ended at {}: {cure}", time::format_secs(leaf.not_after));
+    }
+    let sides: &[Side] = match holder.subject.usage {
+        Usage::Server => &[Side::Server],
+        Usage::Client => &[Side::Client],
+        Usage::Peer => &[Side::Server, Side::Client],
+    };
+    let ca = batch.path(&holder.issuer.cert_file());
+    if let Err(why) = sides.iter().try_for_each(|side| verify_chain(&path, &ca, *side)) {
+        bail!("{}: {cure} by that CA, and append its intermediate CAs", one_line(&why));
     }
     Ok(())
 }

@@ -14,6 +14,7 @@
 mod alarm;
 pub(crate) mod capture;
 pub(crate) mod certificates;
+mod chain;
 pub(crate) mod config;
 pub(crate) mod crl;
 mod error;
@@ -32,6 +33,7 @@ mod settings;
 pub(crate) mod trust;
 mod watch;
 
+pub use chain::{Side, verify_chain};
 pub use config::{anonymous_client, client_config};
 pub use error::TlsError;
 pub use expiry::{Expiry, ExpiryKind};

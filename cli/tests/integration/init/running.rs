@@ -145,7 +145,14 @@ async fn the_operators_own_ca_signs_the_requests() {
         site.shell(&format!(
             "{sign}; for name in node1-api node1-peer client-validator balancer; do sign $name copy; done"
         ));
-        site.ends(0, "init collect --dir cluster");
+        site.shell(
+            "openssl req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=other -keyout other.key \
+                -out cluster/ca/nodes.pem",
+        );
+        assert_says(&site.ends(3, "init collect --dir cluster"), &["ca/nodes.pem refuses", "node1-api", "node1-peer"]);
+        site.shell("cp ca.pem cluster/ca/nodes.pem");
+        assert_says(&site.ends(0, "init collect --dir cluster"), &["cluster init"]);
+        assert!(!site.ends(0, "init collect --dir cluster").contains("cluster init"), "a renewal starts no nodes");
     });
     site.assert_signs("validator", &site.host(1)).await;
 }

@@ -1,0 +1,42 @@
+//! Verifies a certificate file against a CA file as a handshake would, before it is put to use.
+
+use std::path::Path;
+
+use consigner_base::pem;
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls_pki_types::UnixTime;
+
+use super::certificates::{authorities, bad_certificate};
+use super::error::TlsError;
+use super::protocol::{CipherSuites, TlsVersions, provider};
+
+/// The side of a connection that shows a certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Side {
+    /// It needs `serverAuth`.
+    Server,
+    /// It needs `clientAuth`.
+    Client,
+}
+
+/// Checks issuers, dates and usage of a chain, leaf first; not its names.
+pub fn verify_chain(chain: &Path, ca: &Path, side: Side) -> Result<(), TlsError> {
+    let provider = provider(TlsVersions::default(), &CipherSuites::default())?;
+    let roots = authorities(ca)?.store;
+    let certificates = pem::certificates(chain)?;
+    let (leaf, intermediates) = certificates.split_first().ok_or_else(|| bad_certificate(chain, &"it is empty"))?;
+    let now = UnixTime::now();
+    let verdict = match side {
+        Side::Server => ParsedCertificate::try_from(leaf).and_then(|leaf| {
+            let algorithms = provider.signature_verification_algorithms.all;
+            verify_server_cert_signed_by_trust_anchor(&leaf, &roots, intermediates, now, algorithms)
+        }),
+        Side::Client => {
+            let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build();
+            verifier.map_err(|why| bad_certificate(ca, &why))?.verify_client_cert(leaf, intermediates, now).map(drop)
+        }
+    };
+    let refused = |why| format!("whoever trusts {} refuses {} ({why})", ca.display(), chain.display());
+    verdict.map_err(|why| TlsError::Unusable(refused(why)))
+}
