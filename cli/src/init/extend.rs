@@ -87,6 +87,13 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
     if let Some(unknown) = args.replaces.filter(|id| !ids.contains(id)) {
         return Err(usage(format!("--replaces {unknown}: the nodes of {} are {ids:?}", args.dir.display())));
     }
+    if args.replaces.is_some() && ids.len() < 3 {
+        return Err(usage(format!(
+            "--replaces needs a majority without the old node, and {} has {}: add nodes first, or `consigner cluster restore`",
+            args.dir.display(),
+            ids.len()
+        )));
+    }
     let last = ids.last().copied().unwrap_or(0);
     let id = args.id.unwrap_or(last.saturating_add(1));
     if id <= last {

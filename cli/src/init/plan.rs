@@ -108,6 +108,14 @@ impl Plan {
                     "the name {name} is taken: clients, administrator and balancer each need their own"
                 ));
             }
+            // With one CA for all, such a certificate would pass for a node's.
+            if name
+                .to_lowercase()
+                .strip_prefix("node")
+                .is_some_and(|id| id.trim_end_matches("-api").parse::<u64>().is_ok())
+            {
+                return Err(format!("the name {name} is kept for a node: choose another"));
+            }
             taken.push(name);
         }
         Ok(())

@@ -100,6 +100,7 @@ impl Steps<'_> {
         step("Running nodes load the new certificates without a restart, once these are in their folder tls.", copies);
         self.update_balancer("Reload HAProxy", "haproxy/consigner", "/etc/haproxy/", "reload");
         step(&format!("Give each validator client its folder in {} again.", self.path("clients")), []);
+        step(&format!("Replace the copies of {}, in browsers too.", self.path("admin")), []);
     }
 
     pub fn admit_client(&self, name: &str) {

@@ -84,6 +84,7 @@ fn bad_input_is_named_and_leaves_nothing() {
         ("--host a --client ../b", "a name has"),
         ("--host a --client b,B", "the name B is taken"),
         ("--host a --client admin", "the name admin is taken"),
+        ("--host a --client Node7", "kept for a node"),
         ("--host a --allow 10.0.0.0/33", "10.0.0.0/33"),
         ("--host a --metrics-from prometheus", "--metrics-from"),
         ("--host a --days 0", "--days"),
@@ -110,6 +111,7 @@ fn no_key_is_ever_overwritten() {
     assert_says(&site.ends(2, "init node --dir cluster a"), &["the same ports"]);
     assert_says(&site.ends(2, "init node --dir cluster b --id 1"), &["an id is used once"]);
     assert_says(&site.ends(2, "init node --dir cluster b --replaces 5"), &["--replaces 5"]);
+    assert_says(&site.ends(2, "init node --dir cluster b --replaces 1"), &["needs a majority"]);
     assert_says(&site.ends(1, "init node --dir cluster b"), &["node2/sealing.key cannot be written"]);
     assert!(site.files("cluster") == before);
 
