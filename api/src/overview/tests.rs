@@ -69,6 +69,14 @@ fn the_headline_names_the_worst_finding() {
         format!("{}: {}", verdict.level.name(), verdict.headline)
     };
     assert_eq!(judged(|_| {}), "ok: Everything is signing");
+    assert_eq!(
+        judged(|facts| facts.validators = Validators { total: 10, unused: 10, ..Validators::default() }),
+        "notice: Signing, but no validator has attested yet"
+    );
+    assert_eq!(
+        judged(|facts| facts.minutes.fill(Default::default())),
+        "notice: Ready to sign, but no signature was counted lately"
+    );
     assert_eq!(judged(|facts| facts.minutes[59].counts.refused = 2), "ok: Everything is signing");
     assert_eq!(judged(|facts| facts.minutes[59].counts.failed = 50), "warning: Signing, but 50 requests failed");
     assert_eq!(judged(|facts| facts.minutes[50].counts.failed = 50), "ok: Everything is signing");

@@ -3,7 +3,7 @@
 use super::merge::answered;
 use super::sections::sealer_errors;
 use super::words::{agreeing, count, number, relative};
-use crate::wire::{ClusterStatus, Finding, Level, MemberRow, Overview, Verdict};
+use crate::wire::{ClusterStatus, Finding, Level, MemberRow, Minute, Overview, Verdict};
 use consigner_raft::{NodeStatus, Sealing};
 use std::cmp::Reverse;
 
@@ -52,6 +52,11 @@ pub(super) fn judge(status: &ClusterStatus, overview: &Overview) -> (Verdict, Ve
         Some(worst) if !is_signing => (worst.level, format!("Ready to sign, but {}", worst.what)),
         Some(worst) if worst.level == Level::Critical => (worst.level, format!("Signing in part: {}", worst.what)),
         Some(worst) if worst.level == Level::Warning => (worst.level, format!("Signing, but {}", worst.what)),
+        Some(worst) if validators.attesting == 0 => (Level::Notice, format!("Signing, but {}", worst.what)),
+        // Nodes that are too old to count, or have just started, may have signed or not.
+        _ if facts.minutes_without_signature(|_| true).is_some() => {
+            (Level::Notice, "Ready to sign, but no signature was counted lately".to_owned())
+        }
         Some(_) if validators.unused > 0 => (
             Level::Ok,
             format!("Signing for {} of {}", number(validators.attesting), count(validators.total, "validator")),
@@ -95,9 +100,13 @@ impl Facts<'_> {
 
     /// For how long validators that attested lately are known to have asked for nothing, if that is too long.
     fn quiet_minutes(&self) -> Option<usize> {
+        self.minutes_without_signature(|minute| minute.complete)
+    }
+
+    fn minutes_without_signature(&self, counts: fn(&Minute) -> bool) -> Option<usize> {
         let attesting = self.overview.validators.attesting;
         let minutes = self.overview.minutes.iter().rev();
-        let quiet = minutes.take_while(|minute| minute.complete && minute.counts.signed == 0).count();
+        let quiet = minutes.take_while(|minute| counts(minute) && minute.counts.signed == 0).count();
         // The running minute may just have begun.
         let whole = quiet.saturating_sub(1);
         let limit = if attesting >= MANY { QUIET_MINUTES_OF_MANY } else { QUIET_MINUTES };
