@@ -17,6 +17,10 @@ use crate::wire::{ClusterStatus, Overview, Refusal};
 use consigner_base::time::now_ms;
 use serde::Serialize;
 use sight::Sight;
+use tokio::sync::Semaphore;
+
+/// An overview looks at every validator; many at once would take the CPU from signatures.
+static GATHERING: Semaphore = Semaphore::const_new(1);
 
 /// The one document behind the page and `cluster status --watch`.
 #[derive(Serialize)]
@@ -31,7 +35,9 @@ pub(crate) struct Document {
 pub(crate) async fn gather(admin: Admin) -> Result<Document, ApiError> {
     let cluster = &admin.app.cluster;
     let mut status = ClusterStatus::new(cluster.node_id(), cluster.cluster_activity().await);
+    let turn = GATHERING.acquire().await.map_err(|_closed| ApiError::Internal)?;
     compute(move || {
+        let _turn = turn;
         let now_ms = now_ms();
         let nodes = status.nodes.iter_mut().filter_map(|node| node.status.as_mut());
         nodes.filter_map(|node| node.activity.as_deref_mut()).for_each(|activity| merge::align(activity, now_ms));

@@ -39,7 +39,7 @@ impl<'a> Sight<'a> {
 
     /// A reason may quote the key, the client and the slashing record.
     pub(super) fn redacted(&self, refusal: &Refusal) -> Refusal {
-        let reaches = |verb| refusal.pubkey.as_ref().is_none_or(|key| self.may(verb, Some(key)));
+        let reaches = |verb| self.may(verb, refusal.pubkey.as_ref());
         let sees_key = reaches(AdminVerb::KeysList);
         let sees_client = sees_key && self.sees_clients();
         Refusal {
