@@ -13,6 +13,10 @@ pub(super) const CROSS_SITE: &str = "another site made a browser send this reque
 /// send neither header.
 pub(super) fn is_cross_site(parts: &Parts) -> bool {
     let header = |name| parts.headers.get(name).map(HeaderValue::as_bytes);
+    // No site can make a browser send a token here, so this one comes through the proxy of a key manager's UI.
+    if header("authorization").and_then(|value| value.get(..7)).is_some_and(|is| is.eq_ignore_ascii_case(b"bearer ")) {
+        return false;
+    }
     let only_reads = matches!(parts.method, Method::GET | Method::HEAD);
     match header("sec-fetch-site") {
         Some(b"same-origin" | b"none") => false,
@@ -33,4 +37,18 @@ fn is_own(origin: &HeaderValue, parts: &Parts) -> bool {
         .strip_prefix(b"https://")
         .zip(host)
         .is_some_and(|(origin, host)| origin.eq_ignore_ascii_case(host))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_bearer_token_is_no_credential_that_a_browser_adds() {
+        for (authorization, is_refused) in [("Bearer x", false), ("bearer x", false), ("Basic x", true)] {
+            let request = http::Request::post("/eth/v1/keystores").header("sec-fetch-site", "cross-site");
+            let (parts, ()) = request.header("authorization", authorization).body(()).unwrap().into_parts();
+            assert_eq!(is_cross_site(&parts), is_refused, "{authorization}");
+        }
+    }
 }

@@ -66,12 +66,7 @@ impl Admission {
     fn check(&self, parts: &mut Parts) -> Result<(), ApiError> {
         if let Err(problem) = self.check_host(parts) {
             self.record_refusal(parts, AuditRateLimit::Hosts, Operation::Host, &problem.to_string());
-            let error = ApiError::Host(problem);
-            if parts.uri.path().contains(SIGN) {
-                crate::metrics::sign_not_admitted(&error);
-                self.shared.iter().for_each(|shared| record::answered(&shared.app.cluster, None, Some(&error)));
-            }
-            return Err(error);
+            return Err(ApiError::Host(problem));
         }
         if let Some(uri) = normalised(&parts.uri) {
             parts.uri = uri;
@@ -114,6 +109,10 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
     let body = drained(&parts, body, &admission.drains);
     let target = OriginalTarget::of(&parts.uri);
     if let Err(refusal) = admission.check(&mut parts) {
+        if parts.uri.path().contains(SIGN) {
+            crate::metrics::sign_not_admitted(&refusal);
+            admission.shared.iter().for_each(|shared| record::answered(&shared.app.cluster, None, Some(&refusal)));
+        }
         return refusal.into_response();
     }
     let method = parts.method.clone();
