@@ -3,7 +3,9 @@
 use crate::file_user::FileUser;
 use crate::keystore::InsufficientMemory;
 use consigner_base::text;
+use std::fs::Metadata;
 use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -55,12 +57,19 @@ pub(super) fn read_private_file(path: &Path, bytes_max: usize) -> Result<Zeroizi
     if !metadata.is_file() {
         return Err(KeyFileError::invalid(path, "is not a regular file"));
     }
-    if let Some(mode) = FileUser::this_process().loose_mode(path, &metadata) {
+    if let Some(mode) = reader(&metadata).loose_mode(path, &metadata) {
         let problem = format!("has mode {mode:03o}; only its owner may have access: chmod 600 it");
         return Err(KeyFileError::invalid(path, &problem));
     }
     let cut = bytes_max as u64 + 1;
     consigner_base::file::read_stream(file.take(cut), cut).map_err(failed)
+}
+
+/// Root may be checking a configuration for a node's user, who reads through the file's group. The caller knows that
+/// user, and has judged the file for it.
+fn reader(metadata: &Metadata) -> FileUser {
+    let own = FileUser::this_process();
+    if own.uid == 0 && metadata.gid() != 0 { FileUser { uid: u32::MAX, groups: vec![metadata.gid()] } } else { own }
 }
 
 fn parse_key(content: &[u8]) -> Option<Zeroizing<[u8; 32]>> {

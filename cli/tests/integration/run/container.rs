@@ -147,6 +147,9 @@ fn the_sealing_key_may_be_shared_with_the_node_alone() {
     share(NODE, 0o440);
     let (passes, said) = check();
     assert!(passes, "{said}");
+    let config = dir.path().join("node1/config.yaml");
+    let as_root = |user| output(&["config", "check", "--config", config.to_str().unwrap(), "--user", user]).0;
+    assert_eq!(["54321:54321", "root"].map(as_root), [0, 2]);
     share(NODE, 0o444);
     let (passes, said) = check();
     assert!(!passes && said.contains("sealing.key has mode 444"), "{said}");
