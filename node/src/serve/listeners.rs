@@ -119,7 +119,6 @@ pub(super) async fn open_listeners(
     }
     let peers = peers.with_tunnel_acceptor(peer.tunnel_acceptor());
     let peer = RunningListener::spawn(ListenerName::Peer, peer, peers, on_fatal);
-    // Needed even without a metrics listener, because samples are recorded anyway.
     tokio::spawn(peer.stop.clone().run_until_cancelled_owned(prometheus::upkeep()));
     Ok(Listeners { clients, peer, metrics })
 }

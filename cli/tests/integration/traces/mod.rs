@@ -266,6 +266,8 @@ async fn a_collector_behind_tls_gets_a_renewed_token_and_the_last_spans() {
     until("the refusal", START, async || cluster.metric(REFUSED).await > Some(0)).await;
     let unsampled = attestation(&mainnet(), cluster.keys[1], 0, 1);
     assert_eq!(cluster.ask(&cluster.nodes[0], &unsampled, &[]).await.status, StatusCode::OK);
+    // The stop has no time for a new connection on a busy machine.
+    request_span(&collector, cluster.sign().await).await;
     let last = cluster.sign().await;
     let log = cluster.stop();
     assert_eq!(collector.trace(last).len(), 4);
