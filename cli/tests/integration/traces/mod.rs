@@ -157,7 +157,9 @@ async fn signatures_at_a_follower(cluster: &Cluster, follower: &NodeEntry, colle
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_is_one_trace_across_follower_leader_and_signing_thread() {
     let collector = Collector::start(None).await;
-    let cluster = Cluster::start(3, &format!("traces: {{endpoint: \"{}\"}}", collector.url), &[]).await;
+    // The follower must stay one, also if a busy machine stalls the leader.
+    let long_lease = [("CONSIGNER_RAFT_LEASE", "4s")];
+    let cluster = Cluster::start(3, &format!("traces: {{endpoint: \"{}\"}}", collector.url), &long_lease).await;
     let leader = faults::leader(&deployment(cluster.dir.path()).admin().unwrap()).await.unwrap();
     let follower = cluster.nodes.iter().find(|node| node.id != leader).unwrap();
     signatures_at_a_follower(&cluster, follower, &collector).await;
