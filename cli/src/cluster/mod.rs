@@ -23,6 +23,7 @@ pub struct ClusterArgs {
 const EXAMPLES: &str = "Examples:
   consigner cluster status --dir ./consigner-dev --watch
   consigner cluster init --profile cluster/admin/profile.yaml --wait 2m
+  consigner cluster init --profile operator --member 1,node1,node1:9001,https://node1:9000
   consigner cluster join-token --dir ./consigner-dev --id 4 --to node4/join-token
   consigner cluster add --dir ./consigner-dev --id 4 --peer-addr 127.0.0.1:9031
   consigner cluster remove --dir ./consigner-dev --id 4";
