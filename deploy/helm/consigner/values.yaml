@@ -15,6 +15,10 @@ replicas: 3
 # {"1": 12} makes pod 1 member 12. Adding ten each time keeps clear of the ids of other pods.
 memberIds: {}
 
+# RollingUpdate goes on even if another pod is down, and may so take the quorum. Where upgrades run unattended, as with
+# Argo CD's automatic sync, choose OnDelete and restart the pods with `kubectl drain` or the eviction API, or by hand.
+updateStrategy: RollingUpdate
+
 # The Job that forms the cluster. `helm install` runs it, and `helm upgrade` only if it has not succeeded yet.
 bootstrap:
   enabled: true
@@ -64,7 +68,8 @@ tls:
   # Issues the Secrets NAME-peer-N, NAME-api, NAME-client-CLIENT and NAME-admin-ADMIN. Nodes reload renewed ones.
   certManager:
     # Each is a reference such as {kind: ClusterIssuer, name: vault}, to an issuer that fills ca.crt; for an empty one
-    # the chart makes a CA. `client` also issues the nodes' API certificate. `peer` must sign nobody else.
+    # the chart makes a CA. `client` also issues the nodes' API certificate. Each needs a root of its own,
+    # because ca.crt holds the root, and `peer` must sign nobody else.
     issuers:
       peer: {}
       client: {}

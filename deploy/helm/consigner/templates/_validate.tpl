@@ -102,11 +102,30 @@
   tls.certManager.issuers.peer and .{{ $role }} are both {{ $issuer.name }}: its certificates could pose as nodes; name another for peer, or none
 {{- end }}
 {{- end }}
+{{- with .Values.tls.certManager }}{{ if ge (int (trimSuffix "h" .renewBefore)) (int (trimSuffix "h" .duration)) }}
+  tls.certManager.renewBefore is {{ .renewBefore }}: it must be shorter than the duration, {{ .duration }}
+{{- end }}{{ end }}
+{{- end }}
+{{- end -}}
+
+{{/* A node refuses an unknown setting, so one typo would keep every pod from restarting. */}}
+{{- define "consigner.unknownSettings" -}}
+{{- $reference := .reference }}
+{{- $prefix := .prefix }}
+{{- range $name, $value := .section }}
+{{- $path := print $prefix $name }}
+{{- if contains (print "\n| `" $path "` |") $reference }}
+{{- else if and (kindIs "map" $value) (contains (print "\n| `" $path ".") $reference) }}
+{{- include "consigner.unknownSettings" (dict "reference" $reference "prefix" (print $path ".") "section" $value) }}
+{{- else }}
+  config.{{ $path }} is no setting: see docs/reference/settings.md
+{{- end }}
 {{- end }}
 {{- end -}}
 
 {{/* Settings that other objects depend on, each with the value that sets it. */}}
 {{- define "consigner.problems.config" -}}
+{{- include "consigner.unknownSettings" (dict "reference" (.Files.Get "files/settings.md") "prefix" "" "section" .Values.config) }}
 {{- $owned := dict
   "node.id" "memberIds" "node.name" "fullnameOverride" "node.data-dir" "persistence" "cluster.id" "clusterId"
   "network" "network" "api.clients" "clients" "api.admins" "admins" "api.advertise-url" "clusterDomain"

@@ -14,7 +14,7 @@ spec:
   serviceName: {{ $name }}-peer
   # No pod is ready before a quorum runs.
   podManagementPolicy: Parallel
-  updateStrategy: {type: RollingUpdate}
+  updateStrategy: {type: {{ .Values.updateStrategy }}}
   minReadySeconds: 10
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
