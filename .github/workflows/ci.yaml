@@ -33,6 +33,18 @@ jobs:
           --volume "$PWD:/source" --workdir /source rust:1.95.0-bookworm
           sh -c 'git config --global safe.directory /source && .ci/run'
 
+  # The runner has Helm and Compose, which the container above lacks.
+  manifests:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 10
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: helm version && python3 -c 'import yaml' && pipx install kubernetes-validate==1.37.0
+      - run: .ci/check-chart
+      - run: docker compose --file deploy/compose/compose.yaml --profile tools config --quiet
+
   dependencies:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
