@@ -156,13 +156,16 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
         None if uses_ipv6(plan) => format!("[::]:{} v4v6", balancer.port()),
         None => format!(":{}", balancer.port()),
     };
-    let certificates = if plan.nodes.iter().all(|node| node.runs_in_folder) {
+    let is_trial = plan.nodes.iter().all(|node| node.runs_in_folder);
+    let certificates = if is_trial {
         let dir = dir.canonicalize().or_else(|_| std::path::absolute(dir)).unwrap_or_else(|_| dir.to_owned());
         word(&dir.join("haproxy/consigner").to_string_lossy())
     } else {
         HAPROXY_CERTIFICATES.to_owned()
     };
     let adapted = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
+        // systemd starts it as root.
+        ["global"] if !is_trial => Some("global\n    user haproxy\n    group haproxy".to_owned()),
         ["bind", ..] => Some(format!("    bind {bind}")),
         ["source", ..] => plan.proxy_from.map(|address| format!("    source {}", SocketAddr::new(address, 0))),
         ["#", ..] if line.contains("api.balancers") => plan.proxy_from.map(|_| line.to_owned()),
