@@ -175,7 +175,8 @@ impl Facts<'_> {
                     format!("{name} does not answer"),
                     why.clone(),
                     format!(
-                        "Start it, or repair the network to it. If its disk is lost, `consigner cluster replace` node {id}."
+                        "Start it, or repair the network to it. If its disk is lost, start an empty node and run \
+                         `consigner cluster replace --id {id} --with NEW_ID`."
                     ),
                 ),
                 (Some(_), Some(why), _) => (
