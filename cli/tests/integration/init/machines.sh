@@ -53,6 +53,10 @@ apt-get)
     test -e "$3"
     echo consigner:x:990:990::/var/lib/consigner:/bin/false >>/etc/passwd
     echo consigner:x:990: >>/etc/group
+    if [ "${4:-}" = haproxy ]; then
+        echo haproxy:x:991:991::/var/lib/haproxy:/bin/false >>/etc/passwd
+        echo haproxy:x:991: >>/etc/group
+    fi
     install -d -m 0750 -g consigner /etc/consigner
     install -d -m 0700 -o consigner -g consigner /var/lib/consigner
     ;;
