@@ -4,7 +4,9 @@ use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
 use consigner_devnet::bench::{self, BenchOptions};
+use futures::FutureExt as _;
 use std::path::PathBuf;
+use tokio::runtime::Builder;
 
 /// `consigner bench`.
 #[derive(Debug, Args)]
@@ -40,7 +42,12 @@ const EXAMPLES: &str = "Example:
 Exit codes: 0 every request was signed, 1 nothing was measured, 3 some requests failed.";
 
 /// Runs the command.
-pub async fn main(args: BenchArgs) -> CommandResult {
+pub fn main(args: BenchArgs) -> CommandResult {
+    let runtime = Builder::new_multi_thread().worker_threads(bench::load_threads()).enable_all().build()?;
+    runtime.block_on(measure(args).boxed_local())
+}
+
+async fn measure(args: BenchArgs) -> CommandResult {
     let options = BenchOptions {
         dir: args.dir,
         validators: args.validators,

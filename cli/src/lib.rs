@@ -145,7 +145,7 @@ pub fn main() -> ExitCode {
         Command::Audit(args) => blocking(audit::main(args)),
         Command::Policy(args) => blocking(policy::main(*args)),
         Command::Connect(args) => blocking(connect::main(args)),
-        Command::Bench(args) => blocking(bench::main(args)),
+        Command::Bench(args) => bench::main(args),
         Command::Doctor(args) => blocking(doctor::command::main(args)),
         Command::Health(args) => blocking(health::main(args)),
         Command::Config(args) => config::main(&args),

@@ -3,7 +3,7 @@
 //! Nodes are not trusted: [`Chain::verify`] computes the signing root itself.
 
 use bytes::Bytes;
-use consigner_api::client::{CallError, ClusterClient, LONG_TIMEOUT};
+use consigner_api::client::{Answer, CallError, ClusterClient, LONG_TIMEOUT};
 use consigner_rules::network::Fork;
 use consigner_rules::{Epoch, Network, PublicKey, Root, SignRequest, Signature, Slot};
 use http::header::{ACCEPT, CONTENT_TYPE, USER_AGENT};
@@ -31,6 +31,12 @@ pub struct Duty {
     pub body: Bytes,
 }
 
+impl Duty {
+    pub(crate) fn path(&self) -> String {
+        format!("/api/v1/eth2/sign/{}", self.public_key)
+    }
+}
+
 /// The response to a sign request.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Signed {
@@ -42,6 +48,21 @@ pub enum Signed {
     Redirect(String),
     /// Any other status.
     Other(StatusCode, String),
+}
+
+impl Signed {
+    pub(crate) fn read(answer: &Answer) -> Result<Self, CallError> {
+        let status = answer.response.status;
+        Ok(match status {
+            StatusCode::OK => Self::Signature(answer.json::<SignatureBody>()?.signature),
+            StatusCode::PRECONDITION_FAILED => Self::Refused(answer.message()),
+            StatusCode::TEMPORARY_REDIRECT => {
+                let location = answer.response.headers.get(http::header::LOCATION);
+                Self::Redirect(location.and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned())
+            }
+            _ => Self::Other(status, answer.message()),
+        })
+    }
 }
 
 impl fmt::Display for Signed {
@@ -211,21 +232,17 @@ pub async fn sign(client: &ClusterClient, duty: &Duty) -> Result<Signed, CallErr
 
 /// Like [`sign`], with a user agent, which decides whether a follower redirects or forwards.
 pub async fn sign_as(client: &ClusterClient, duty: &Duty, agent: Option<&'static str>) -> Result<Signed, CallError> {
-    let path = format!("/api/v1/eth2/sign/{}", duty.public_key);
-    let json = HeaderValue::from_static("application/json");
-    let mut headers: Vec<(HeaderName, HeaderValue)> = vec![(ACCEPT, json.clone()), (CONTENT_TYPE, json)];
+    let mut headers = json_headers().to_vec();
     headers.extend(agent.map(|agent| (USER_AGENT, HeaderValue::from_static(agent))));
-    let answer = client.call(Method::POST, &path, &headers, duty.body.clone(), SIGN_DEADLINE).await?;
-    let status = answer.response.status;
-    Ok(match status {
-        StatusCode::OK => Signed::Signature(answer.json::<SignatureBody>()?.signature),
-        StatusCode::PRECONDITION_FAILED => Signed::Refused(answer.message()),
-        StatusCode::TEMPORARY_REDIRECT => {
-            let location = answer.response.headers.get(http::header::LOCATION);
-            Signed::Redirect(location.and_then(|value| value.to_str().ok()).unwrap_or_default().to_owned())
-        }
-        _ => Signed::Other(status, answer.message()),
-    })
+    Signed::read(&client.call(Method::POST, &duty.path(), &headers, duty.body.clone(), SIGN_DEADLINE).await?)
+}
+
+/// The headers of a sign request.
+pub(crate) const fn json_headers() -> [(HeaderName, HeaderValue); 2] {
+    [
+        (ACCEPT, HeaderValue::from_static("application/json")),
+        (CONTENT_TYPE, HeaderValue::from_static("application/json")),
+    ]
 }
 
 /// Lists all keys that the cluster holds.

@@ -1,43 +1,138 @@
-//! CPU time of processes, from `/proc`, in nanoseconds.
+//! CPU time of servers, from `/proc`, and of one plain signature.
 
+use consigner_base::error::{Context as _, Result};
+use consigner_keys::development::ReferenceSigner;
+use consigner_rules::Root;
+use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
-use std::io;
+use std::time::Duration;
 
-/// CPU time by (process, thread).
-#[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Usage(BTreeMap<(u32, u32), u64>);
+/// Interval between two looks at servers that finish their work.
+const SETTLE_STEP: Duration = Duration::from_millis(10);
 
-impl Usage {
-    /// Reads the CPU time of each thread. Skips threads that exit meanwhile; fails if a process is gone.
-    pub fn read(pids: &[u32]) -> io::Result<Self> {
-        let mut usage = BTreeMap::new();
-        for pid in pids {
-            for thread in std::fs::read_dir(format!("/proc/{pid}/task"))? {
-                let name = thread?.file_name();
-                let Some(tid) = name.to_str().and_then(|name| name.parse::<u32>().ok()) else { continue };
-                let text = std::fs::read_to_string(format!("/proc/{pid}/task/{tid}/schedstat"));
-                if let Some(nanoseconds) = text.ok().and_then(|text| first_number(&text)) {
-                    usage.insert((*pid, tid), nanoseconds);
-                }
-            }
-        }
-        Ok(Self(usage))
+/// Servers that use less in one step are idle: heartbeats stay below it.
+const IDLE: Duration = Duration::from_micros(500);
+
+/// Ends the wait for servers that are never idle.
+const SETTLE_STEPS_MAX: usize = 20;
+
+/// Plain signatures timed after each slot; their overall median is the baseline.
+const BASELINES_PER_SLOT: u8 = 16;
+
+/// The fields `utime`, `stime`, `cutime` and `cstime` of `stat`, counted from the one after the name.
+const TIME_FIELDS: std::ops::Range<usize> = 11..15;
+
+/// The field `ppid`, likewise.
+const PARENT_FIELD: usize = 1;
+
+/// Counts the CPU time of a process.
+///
+/// `schedstat` has nanoseconds, but only for threads that live. `stat` includes those that exited, but in clock ticks.
+/// So the first is counted, and raised to what the second proves.
+#[derive(Debug)]
+pub struct Meter {
+    pid: u32,
+    with_children: bool,
+    /// At the last reading, by thread id.
+    threads: BTreeMap<u32, Duration>,
+    /// The most that the process can have used before the first reading.
+    before: Duration,
+    counted: Duration,
+}
+
+impl Meter {
+    /// Starts to count. `with_children`: for a server that forks, like Postgres.
+    pub fn start(pid: u32, with_children: bool) -> Result<Self> {
+        let (at_least, threads) = read(pid, with_children)?;
+        // Each field is rounded down.
+        let before = at_least + ticks(TIME_FIELDS.len() as u64);
+        Ok(Self { pid, with_children, threads, before, counted: Duration::ZERO })
     }
 
-    /// CPU time per process since `earlier`. Misses threads that exited in between, but the nodes' signing and worker
-    /// threads live as long as the process.
-    #[must_use]
-    pub fn since(&self, earlier: &Self) -> BTreeMap<u32, u64> {
-        let mut used = BTreeMap::new();
-        for ((pid, tid), now) in &self.0 {
-            let before = earlier.0.get(&(*pid, *tid)).copied().unwrap_or(0);
-            *used.entry(*pid).or_insert(0) += now.saturating_sub(before);
-        }
-        used
+    /// CPU time since the previous call. Fails if the process is gone.
+    pub fn lap(&mut self) -> Result<Duration> {
+        let (at_least, threads) = read(self.pid, self.with_children)?;
+        let grown =
+            |(tid, now): (&u32, &Duration)| now.saturating_sub(self.threads.get(tid).copied().unwrap_or_default());
+        let seen: Duration = threads.iter().map(grown).sum();
+        let used = seen.max(at_least.saturating_sub(self.before).saturating_sub(self.counted));
+        self.counted += used;
+        self.threads = threads;
+        Ok(used)
     }
 }
 
-/// The first field of `schedstat`: time on a CPU, user and system, in nanoseconds.
-fn first_number(text: &str) -> Option<u64> {
-    text.split_ascii_whitespace().next()?.parse().ok()
+/// A lower bound of all CPU time so far, and that of each living thread.
+fn read(pid: u32, with_children: bool) -> Result<(Duration, BTreeMap<u32, Duration>)> {
+    let fields = stat(pid).with_context(|| format!("process {pid} ended during the benchmark"))?;
+    let mut at_least = ticks(fields.get(TIME_FIELDS).unwrap_or_default().iter().sum());
+    let mut all = threads(pid);
+    if with_children {
+        let is_child = |other: &u32| stat(*other).is_some_and(|stat| stat.get(PARENT_FIELD) == Some(&pid.into()));
+        for (tid, used) in numbered("/proc").filter(is_child).flat_map(threads) {
+            at_least += used;
+            all.insert(tid, used);
+        }
+    }
+    Ok((at_least, all))
+}
+
+/// Waits until the servers have done what a burst left behind, such as applying it on followers, and returns the CPU
+/// time of each since its previous lap.
+pub async fn settle(meters: &mut [Meter]) -> Result<Vec<Duration>> {
+    let mut used = laps(meters)?;
+    for _ in 0..SETTLE_STEPS_MAX {
+        tokio::time::sleep(SETTLE_STEP).await;
+        let step = laps(meters)?;
+        used.iter_mut().zip(&step).for_each(|(sum, more)| *sum += *more);
+        if step.iter().sum::<Duration>() < IDLE {
+            break;
+        }
+    }
+    Ok(used)
+}
+
+/// [`Meter::lap`] of each.
+pub fn laps(meters: &mut [Meter]) -> Result<Vec<Duration>> {
+    meters.iter_mut().map(Meter::lap).collect()
+}
+
+/// CPU microseconds of some plain BLS signatures, each of another root. Time without a core does not count.
+pub fn plain_signatures(slot: u64) -> Vec<f64> {
+    let reference = ReferenceSigner::new();
+    let now = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap_or_default();
+    let time = |number| {
+        let mut root = Root([number; 32]);
+        root.0[..8].copy_from_slice(&slot.to_le_bytes());
+        let begun = now();
+        std::hint::black_box(reference.sign_plain(std::hint::black_box(&root)));
+        now().saturating_sub(begun).as_secs_f64() * 1e6
+    };
+    (0..BASELINES_PER_SLOT).map(time).collect()
+}
+
+/// The fields of `/proc/PID/stat` after the name, which may hold anything; 0 for those that are no count.
+fn stat(pid: u32) -> Option<Vec<u64>> {
+    let text = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
+    let text = String::from_utf8_lossy(&text);
+    Some(text.rsplit_once(')')?.1.split_ascii_whitespace().map(|field| field.parse().unwrap_or(0)).collect())
+}
+
+/// Time on a CPU, user and system, by thread id. Skips threads that exit meanwhile.
+fn threads(pid: u32) -> BTreeMap<u32, Duration> {
+    let used = |tid: u32| {
+        let text = std::fs::read_to_string(format!("/proc/{pid}/task/{tid}/schedstat")).ok()?;
+        Some((tid, Duration::from_nanos(text.split_ascii_whitespace().next()?.parse().ok()?)))
+    };
+    numbered(&format!("/proc/{pid}/task")).filter_map(used).collect()
+}
+
+/// The entries of a directory whose names are numbers.
+fn numbered(dir: &str) -> impl Iterator<Item = u32> + use<> {
+    std::fs::read_dir(dir).into_iter().flatten().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
+}
+
+/// `USER_HZ` is 100 on every architecture that Rust supports.
+const fn ticks(count: u64) -> Duration {
+    Duration::from_millis(count * 10)
 }

@@ -1,10 +1,17 @@
 //! Sends concurrent requests to all nodes over keep-alive connections, and times each.
+//!
+//! The load shares its cores with the nodes. So requests are built before a burst, and answers are decoded after it.
 
-use crate::signing::{Chain, Duty, Signed, sign};
-use consigner_api::client::ClusterClient;
-use consigner_base::error::one_line;
+use crate::deployment::Deployment;
+use crate::signing::{Chain, Duty, SIGN_DEADLINE, Signed, json_headers};
+use bytes::Bytes;
+use consigner_api::client::Answer;
+use consigner_base::error::{self, one_line};
+use consigner_net::HttpsClient;
+use consigner_net::tls::{ALPN_API, client_config};
 use consigner_rules::Signature;
 use hdrhistogram::Histogram;
+use http::Method;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -52,7 +59,8 @@ impl Tally {
         }
     }
 
-    fn count(&mut self, took: Duration, answer: Result<Signature, String>) {
+    /// Counts one signature, or why there is none.
+    pub fn count<T>(&mut self, took: Duration, answer: Result<T, String>) {
         let microseconds = u64::try_from(took.as_micros()).unwrap_or(LATENCY_MAX_US).clamp(1, LATENCY_MAX_US);
         self.latency.saturating_record(microseconds);
         match answer {
@@ -74,54 +82,134 @@ pub struct Burst {
     pub signatures: Vec<Option<Signature>>,
 }
 
-/// Sends the duties to all endpoints, `per_node` at a time on each, and verifies the first signature.
-pub async fn burst(client: &ClusterClient, chain: &Chain, duties: Vec<Duty>, per_node: usize) -> Burst {
-    let duties = Arc::new(duties);
-    let next = Arc::new(AtomicUsize::new(0));
-    let begun = Instant::now();
-    let mut workers = JoinSet::new();
-    let endpoints = client.endpoints();
-    // Assign workers round-robin, so that even a small burst reaches every node.
-    for worker in 0..(per_node * endpoints.len()).min(duties.len()) {
-        let node = client.only(&endpoints[worker % endpoints.len()]).following(true);
-        workers.spawn(work(node, duties.clone(), next.clone()));
+/// Connections to all nodes of a cluster.
+#[derive(Debug, Clone)]
+pub struct Load {
+    http: HttpsClient,
+    endpoints: Arc<[String]>,
+    per_node: usize,
+}
+
+impl Load {
+    /// A load of `per_node` concurrent requests on each node.
+    pub fn new(deployment: &Deployment, per_node: usize) -> error::Result<Self> {
+        let tls = client_config(&deployment.signer_tls(), ALPN_API)?;
+        // Redirects bring the requests of all nodes to the leader.
+        let http = HttpsClient::new(tls, per_node * deployment.nodes.len()).follow_redirects(true);
+        Ok(Self { http, endpoints: deployment.endpoints().into(), per_node })
     }
-    let mut burst = Burst { tally: Tally::default(), signatures: vec![None; duties.len()] };
-    while let Some(done) = workers.join_next().await {
-        for (position, took, answer) in done.unwrap_or_default() {
-            burst.signatures[position] = answer.as_ref().ok().copied();
-            burst.tally.count(took, answer);
+
+    /// The same load for each node alone.
+    pub fn each_node(&self) -> impl Iterator<Item = Self> {
+        self.endpoints.iter().map(|endpoint| Self { endpoints: [endpoint.clone()].into(), ..self.clone() })
+    }
+
+    /// Concurrent requests on all nodes together.
+    pub fn in_flight(&self) -> usize {
+        self.per_node * self.endpoints.len()
+    }
+
+    /// Sends a request for each duty, and verifies the first signature.
+    pub async fn burst(&self, chain: &Chain, duties: &[Duty]) -> Burst {
+        let (answers, mut burst) = self.send(duties.iter().map(|duty| (duty.path(), duty.body.clone()))).await;
+        for Timed { took, answer, .. } in answers {
+            burst.count(took, answer.and_then(|answer| signature(&answer)));
+        }
+        burst.check_first(chain, duties);
+        burst
+    }
+
+    /// Posts each body to its path. Returns the answers in order, and a burst that has only its duration yet.
+    async fn send(&self, requests: impl Iterator<Item = (String, Bytes)>) -> (Vec<Timed<Reply>>, Burst) {
+        let requests: Vec<(String, Bytes)> = requests.collect();
+        let count = requests.len();
+        let load = self.clone();
+        let post = move |worker: usize, job: usize| {
+            let (path, body) = &requests[job];
+            // Round-robin, so that even a small burst reaches every node.
+            let url = [load.endpoints[worker % load.endpoints.len()].as_str(), path].concat();
+            post(load.http.clone(), url, body.clone())
+        };
+        let (answers, elapsed) = concurrently(self.in_flight(), count, post).await;
+        (answers, Burst { tally: Tally { elapsed, ..Tally::default() }, signatures: Vec::new() })
+    }
+}
+
+type Reply = Result<Answer, String>;
+
+async fn post(http: HttpsClient, url: String, body: Bytes) -> Reply {
+    let response = http.request(Method::POST, &url, &json_headers(), body, SIGN_DEADLINE).await;
+    Ok(Answer { response: response.map_err(|error| one_line(&error))?, url })
+}
+
+fn signature(answer: &Answer) -> Result<Signature, String> {
+    match Signed::read(answer) {
+        Ok(Signed::Signature(signature)) => Ok(signature),
+        Ok(other) => Err(other.to_string()),
+        Err(error) => Err(one_line(&error)),
+    }
+}
+
+impl Burst {
+    fn count(&mut self, took: Duration, answer: Result<Signature, String>) {
+        self.signatures.push(answer.as_ref().ok().copied());
+        self.tally.count(took, answer);
+    }
+
+    /// Verifies one signature per burst, since timing wrong signatures would be meaningless.
+    fn check_first(&mut self, chain: &Chain, duties: &[Duty]) {
+        let first = duties.iter().zip(&self.signatures).find_map(|(duty, signature)| Some((duty, (*signature)?)));
+        if let Some((duty, signature)) = first
+            && !chain.verify(duty, &signature).unwrap_or(false)
+        {
+            self.tally.errors += 1;
+            self.tally.first_error.get_or_insert("a signature does not verify".to_owned());
         }
     }
-    burst.tally.elapsed = begun.elapsed();
-    check_first(chain, &duties, &mut burst);
-    burst
 }
 
-type Done = Vec<(usize, Duration, Result<Signature, String>)>;
-
-async fn work(node: ClusterClient, duties: Arc<Vec<Duty>>, next: Arc<AtomicUsize>) -> Done {
-    let mut done = Vec::new();
-    loop {
-        let position = next.fetch_add(1, Ordering::Relaxed);
-        let Some(duty) = duties.get(position) else { return done };
-        let sent = Instant::now();
-        let answer = match sign(&node, duty).await {
-            Ok(Signed::Signature(signature)) => Ok(signature),
-            Ok(other) => Err(other.to_string()),
-            Err(error) => Err(one_line(&error)),
-        };
-        done.push((position, sent.elapsed(), answer));
-    }
+/// The answer to one job, and how long it took.
+#[derive(Debug)]
+pub struct Timed<T> {
+    job: usize,
+    /// From its start, so without the wait for a free worker.
+    pub took: Duration,
+    /// What it returned.
+    pub answer: T,
 }
 
-/// Verifies one signature per burst, since timing wrong signatures would be meaningless.
-fn check_first(chain: &Chain, duties: &[Duty], burst: &mut Burst) {
-    let first = duties.iter().zip(&burst.signatures).find_map(|(duty, signature)| Some((duty, (*signature)?)));
-    if let Some((duty, signature)) = first
-        && !chain.verify(duty, &signature).unwrap_or(false)
-    {
-        burst.tally.errors += 1;
-        burst.tally.first_error.get_or_insert("a signature does not verify".to_owned());
-    }
+/// Calls `run(worker, job)` for each job, with each worker taking the next job as soon as it is free. Returns the
+/// answers in the order of the jobs, and the time until the last.
+pub async fn concurrently<F>(
+    workers: usize,
+    jobs: usize,
+    run: impl Fn(usize, usize) -> F + Send + Sync + 'static,
+) -> (Vec<Timed<F::Output>>, Duration)
+where
+    F: Future<Output: Send + 'static> + Send + 'static,
+{
+    let run = Arc::new(run);
+    let next = Arc::new(AtomicUsize::new(0));
+    let begun = Instant::now();
+    let work = |worker| {
+        let run = run.clone();
+        let next = next.clone();
+        async move {
+            let mut done = Vec::new();
+            loop {
+                let job = next.fetch_add(1, Ordering::Relaxed);
+                if job >= jobs {
+                    return done;
+                }
+                let started = Instant::now();
+                let answer = run(worker, job).await;
+                done.push(Timed { job, took: started.elapsed(), answer });
+            }
+        }
+    };
+    let done = (0..workers.min(jobs)).map(work).collect::<JoinSet<_>>().join_all().await;
+    let elapsed = begun.elapsed();
+    let mut done: Vec<_> = done.into_iter().flatten().collect();
+    done.sort_by_key(|timed| timed.job);
+    (done, elapsed)
 }

@@ -18,15 +18,11 @@ mod tests;
 pub use report::Report;
 
 use crate::deployment::Deployment;
-use crate::dev::Layout;
 use crate::faults;
-use crate::history::first_free_epoch;
-use crate::signing::{Chain, Duty, Vote, public_keys};
-use consigner_base::bail;
-use consigner_base::error::{Context as _, Result};
-use consigner_rules::{Epoch, PublicKey};
+use consigner_base::error::Result;
 use report::Kills;
-use std::path::{Path, PathBuf};
+use slot::{Cluster, Measured, Shape};
+use std::path::PathBuf;
 use std::time::Duration;
 
 /// Options of the benchmark.
@@ -49,55 +45,28 @@ pub struct BenchOptions {
 /// Nodes publish metrics every second; wait slightly longer to include the last one.
 const METRICS_LAG: Duration = Duration::from_millis(1_300);
 
+/// Threads for the load. Few, because waking each other costs them more CPU than a request does.
+#[must_use]
+pub fn load_threads() -> usize {
+    std::thread::available_parallelism().map_or(1, |cores| cores.get().div_ceil(4))
+}
+
 /// Runs the slots, then the leader kills. Failed requests are counted and do not fail the run.
 pub async fn run(options: &BenchOptions) -> Result<Report> {
+    let mut cluster = Cluster::open(&options.dir, options.validators, options.connections).await?;
     let deployment = Deployment::read(&options.dir)?;
-    let chain = chain(&options.dir)?;
-    let admin = deployment.admin()?;
-    let signer = deployment.signer(options.connections)?;
-    let mut keys = public_keys(&signer).await?;
-    let asked = options.validators.unwrap_or(keys.len()).max(1);
-    if keys.len() < asked {
-        bail!("the cluster holds only {} keys: start `consigner dev` with --validators {asked}", keys.len());
-    }
-    keys.truncate(asked);
-    let first_epoch = first_free_epoch(&admin, &chain).await?;
-    let leader = faults::leader(&admin).await?;
+    let leader = faults::leader(&deployment.admin()?).await?;
     let before = scrape::all(&deployment).await;
-    let bench = slot::Bench::new(options, &deployment, &chain, &signer, &keys, first_epoch);
-    let measured = bench.play().await?;
+    cluster.warm_up(options.slots).await;
+    let mut measured = Measured::default();
+    let mut plain_us = Vec::new();
+    for number in 0..options.slots {
+        cluster.play(Shape { distinct_roots: options.distinct_roots }, &mut measured).await?;
+        plain_us.extend(cpu::plain_signatures(number));
+    }
     tokio::time::sleep(METRICS_LAG).await;
     let after = scrape::all(&deployment).await;
     let counters = scrape::difference(&before, &after, leader);
-    let next_epoch = first_epoch + options.slots / chain.network().slots_per_epoch() + 2;
-    let kills = kill(options, &chain, &keys, next_epoch).await?;
-    Ok(report::put_together(options, keys.len(), &measured, counters, kills))
-}
-
-/// The chain that the directory's cluster signs for.
-fn chain(dir: &Path) -> Result<Chain> {
-    let plan = Layout::open(dir)?.read_plan()?;
-    plan.with_context(|| format!("{} was not made by `consigner dev`", dir.display()))?.chain()
-}
-
-async fn kill(options: &BenchOptions, chain: &Chain, keys: &[PublicKey], first_epoch: Epoch) -> Result<Option<Kills>> {
-    if options.kills == 0 {
-        return Ok(None);
-    }
-    let mut gaps = Vec::with_capacity(options.kills);
-    // One vote per validator and epoch, so that no try can be refused.
-    let mut number: u64 = 0;
-    for _ in 0..options.kills {
-        let next = || {
-            let validator = usize::try_from(number).unwrap_or(0) % keys.len();
-            let target = first_epoch + number / keys.len() as u64;
-            number += 1;
-            let vote = Vote { slot: chain.first_slot(target), source: target - 1, target, head: 1 };
-            Duty { public_key: keys[validator], body: chain.attestation(&vote) }
-        };
-        let kill = faults::kill_leader(&options.dir, next).await?;
-        gaps.push(kill.gap);
-        faults::until_back(&options.dir, kill.leader, kill.pid).await?;
-    }
-    Ok(Some(Kills::new(gaps)))
+    let kills = Kills::of(cluster.kill_leaders(options.kills).await?);
+    Ok(report::put_together(options, cluster.keys().len(), &measured, &plain_us, counters, kills))
 }

@@ -32,9 +32,9 @@ pub struct Report {
     pub node_cpu_us_per_signature: BTreeMap<u64, f64>,
     /// The sum over all nodes.
     pub cpu_us_per_signature: f64,
-    /// CPU microseconds per attestation, summed over all nodes during the attestation bursts.
+    /// CPU microseconds per attestation, summed over all nodes from the start of each burst until they are idle.
     pub cpu_us_per_attestation: f64,
-    /// Median of one plain BLS signature, measured between the slots.
+    /// Median CPU time of one plain BLS signature, measured between the slots.
     pub plain_bls_us: f64,
     /// `cpu_us_per_attestation / plain_bls_us`.
     pub attestation_ratio: f64,
@@ -83,12 +83,12 @@ pub struct Kills {
 }
 
 impl Kills {
-    /// From the measured gaps.
+    /// From the measured gaps, if there are any.
     #[must_use]
-    pub fn new(gaps: Vec<Duration>) -> Self {
+    pub fn of(gaps: Vec<Duration>) -> Option<Self> {
         let gaps_ms: Vec<f64> = gaps.iter().map(|gap| (gap.as_secs_f64() * 1e4).round() / 10.0).collect();
         let max_ms = gaps_ms.iter().copied().fold(0.0, f64::max);
-        Self { count: gaps_ms.len(), median_ms: median(&gaps_ms), max_ms, gaps_ms }
+        (!gaps.is_empty()).then(|| Self { count: gaps_ms.len(), median_ms: median(&gaps_ms), max_ms, gaps_ms })
     }
 }
 
@@ -114,6 +114,7 @@ pub(super) fn put_together(
     options: &BenchOptions,
     validators: usize,
     measured: &Measured,
+    plain_us: &[f64],
     counters: Option<Counters>,
     kills: Option<Kills>,
 ) -> Report {
@@ -122,14 +123,10 @@ pub(super) fn put_together(
     let count = |name: &str| duties.get(name).map_or(0, |duty| duty.count);
     let signatures = duties.values().map(|duty| duty.count).sum();
     let slashable = count("attestation") + count("block");
-    let cpu_us = |nanoseconds: u64| nanoseconds as f64 / 1e3;
-    let node_cpu_us_per_signature: BTreeMap<u64, f64> = measured
-        .pids
-        .iter()
-        .map(|(id, pid)| (*id, per(cpu_us(measured.cpu.get(pid).copied().unwrap_or(0)), signatures)))
-        .collect();
-    let cpu_us_per_attestation = per(cpu_us(measured.attestation_cpu), count("attestation"));
-    let plain_bls_us = median(&measured.plain_us);
+    let node_cpu_us_per_signature: BTreeMap<u64, f64> =
+        measured.cpu.iter().map(|(id, used)| (*id, per(used.as_secs_f64() * 1e6, signatures))).collect();
+    let cpu_us_per_attestation = per(measured.attestation_cpu.as_secs_f64() * 1e6, count("attestation"));
+    let plain_bls_us = median(plain_us);
     Report {
         validators,
         slots: options.slots,
@@ -137,7 +134,7 @@ pub(super) fn put_together(
         connections_per_node: options.connections,
         signatures,
         errors: duties.values().map(|duty| duty.errors).sum(),
-        signatures_per_second: rate(signatures, measured.elapsed),
+        signatures_per_second: rate(signatures, measured.tallies.values().map(|tally| tally.elapsed).sum()),
         cpu_us_per_signature: node_cpu_us_per_signature.values().sum(),
         node_cpu_us_per_signature,
         cpu_us_per_attestation,

@@ -1,164 +1,203 @@
 //! Simulates the signing load of mainnet slots.
 
-use super::BenchOptions;
-use super::cpu::Usage;
-use super::load::{Burst, Tally, burst};
+use super::cpu::{Meter, laps, settle};
+use super::load::{Burst, Load, Tally};
 use crate::deployment::Deployment;
-use crate::signing::{Chain, Duty, Vote};
-use consigner_api::client::ClusterClient;
+use crate::dev::Layout;
+use crate::faults;
+use crate::history::first_free_epoch;
+use crate::signing::{Chain, Duty, Vote, public_keys};
+use bytes::Bytes;
+use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
-use consigner_keys::development::ReferenceSigner;
-use consigner_rules::{Epoch, PublicKey, Root, Signature, Slot};
+use consigner_rules::{Epoch, PublicKey, Signature, Slot};
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 /// Every validator attests once per epoch.
-const SLOTS_PER_ROUND: usize = 32;
+pub const SLOTS_PER_ROUND: u64 = 32;
 
 /// Share of the validators in the sync committee of this model.
-const SYNC_SHARE: usize = 64;
+const SYNC_SHARE: u64 = 64;
 
 /// Aggregators per simulated slot; the protocol targets 16 per committee.
 const AGGREGATORS: usize = 16;
 
-/// Plain signatures timed after each slot; their overall median is the baseline.
-const BASELINES_PER_SLOT: u64 = 16;
-
 /// The duties, as the report names them.
 pub const DUTIES: [&str; 6] =
     ["block", "randao", "attestation", "sync_message", "selection_proof", "aggregate_and_proof"];
+
+/// How the validators of a slot ask.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Shape {
+    /// Whether every attester sees a different head.
+    pub distinct_roots: bool,
+}
 
 /// The raw measurements.
 #[derive(Debug, Default)]
 pub struct Measured {
     /// By duty.
     pub tallies: BTreeMap<&'static str, Tally>,
-    /// CPU nanoseconds of each process over all slots.
-    pub cpu: BTreeMap<u32, u64>,
-    /// CPU nanoseconds of all processes during the attestations alone.
-    pub attestation_cpu: u64,
-    /// Microseconds of each plain BLS signature.
-    pub plain_us: Vec<f64>,
-    /// Duration of the slots, excluding the baseline measurements.
-    pub elapsed: Duration,
-    /// Process id by node.
-    pub pids: BTreeMap<u64, u32>,
+    /// CPU time of each node over all slots.
+    pub cpu: BTreeMap<u64, Duration>,
+    /// CPU time of all servers for the attestations alone.
+    pub attestation_cpu: Duration,
 }
 
-/// A benchmark run against one cluster.
-pub struct Bench<'b> {
-    options: &'b BenchOptions,
-    chain: &'b Chain,
-    client: &'b ClusterClient,
-    keys: &'b [PublicKey],
-    first_epoch: Epoch,
-    pids: BTreeMap<u64, u32>,
-}
-
-impl<'b> Bench<'b> {
-    /// Prepares the run without sending anything.
-    pub fn new(
-        options: &'b BenchOptions,
-        deployment: &Deployment,
-        chain: &'b Chain,
-        client: &'b ClusterClient,
-        keys: &'b [PublicKey],
-        first_epoch: Epoch,
-    ) -> Self {
-        let pids = deployment.nodes.iter().map(|node| (node.id, node.pid)).collect();
-        Self { options, chain, client, keys, first_epoch, pids }
+impl Measured {
+    /// Adds a slot's attestations, and what they cost each server.
+    pub fn add_attestations(&mut self, tally: &Tally, cpu: &[Duration]) {
+        self.add("attestation", tally);
+        self.attestation_cpu += cpu.iter().sum::<Duration>();
     }
 
-    /// Runs all slots.
-    pub async fn play(&self) -> Result<Measured> {
-        let mut measured = Measured { pids: self.pids.clone(), ..Measured::default() };
-        let reference = ReferenceSigner::new();
-        self.warm_up().await;
-        for number in 0..self.options.slots {
-            let before = self.usage()?;
-            let begun = Instant::now();
-            self.play_slot(number, &mut measured).await?;
-            measured.elapsed += begun.elapsed();
-            for (pid, used) in self.usage()?.since(&before) {
-                *measured.cpu.entry(pid).or_insert(0) += used;
-            }
-            measure_plain(&reference, number, &mut measured.plain_us);
+    fn add(&mut self, duty: &'static str, tally: &Tally) {
+        self.tallies.entry(duty).or_default().add(tally);
+    }
+}
+
+/// The positions of the validators whose turn it is in a slot, if each has one turn in `parts` slots.
+pub fn share(validators: usize, slot_number: u64, parts: u64) -> impl Iterator<Item = usize> {
+    (0..validators).filter(move |position| *position as u64 % parts == slot_number % parts)
+}
+
+/// A running development cluster under load.
+pub struct Cluster {
+    dir: PathBuf,
+    chain: Chain,
+    load: Load,
+    keys: Vec<PublicKey>,
+    first_epoch: Epoch,
+    /// Slots so far.
+    played: u64,
+    node_ids: Vec<u64>,
+    /// In the order of `node_ids`.
+    meters: Vec<Meter>,
+}
+
+impl Cluster {
+    /// Prepares the load without signing anything. `validators`: `None` for all that the cluster holds.
+    pub async fn open(dir: &Path, validators: Option<usize>, connections: usize) -> Result<Self> {
+        let deployment = Deployment::read(dir)?;
+        let plan = Layout::open(dir)?.read_plan()?;
+        let chain = plan.with_context(|| format!("{} was not made by `consigner dev`", dir.display()))?.chain()?;
+        let mut keys = public_keys(&deployment.signer(1)?).await?;
+        let asked = validators.unwrap_or(keys.len()).max(1);
+        if keys.len() < asked {
+            bail!("the cluster holds only {} keys: start `consigner dev` with --validators {asked}", keys.len());
         }
-        Ok(measured)
+        keys.truncate(asked);
+        Ok(Self {
+            dir: dir.to_owned(),
+            first_epoch: first_free_epoch(&deployment.admin()?, &chain).await?,
+            chain,
+            load: Load::new(&deployment, connections)?,
+            keys,
+            played: 0,
+            node_ids: deployment.nodes.iter().map(|node| node.id).collect(),
+            meters: deployment.nodes.iter().map(|node| Meter::start(node.pid, false)).collect::<Result<_>>()?,
+        })
+    }
+
+    /// The validators that take part.
+    pub fn keys(&self) -> &[PublicKey] {
+        &self.keys
     }
 
     /// Opens all connections, and triggers the public key check that each node does once before a key's first
-    /// signature.
-    async fn warm_up(&self) {
-        let turns = usize::try_from(self.options.slots).unwrap_or(usize::MAX).min(SLOTS_PER_ROUND) as u64;
+    /// signature, for the attesters of so many slots.
+    pub async fn warm_up(&self, slots: u64) {
         let randao = self.chain.randao(self.slot(0));
-        for endpoint in self.client.endpoints() {
-            let node = self.client.only(endpoint);
-            for number in 0..turns {
-                let duties = self.share(number, SLOTS_PER_ROUND).into_iter();
-                let duties = duties.map(|key| Duty { public_key: *key, body: randao.clone() }).collect();
-                burst(&node, self.chain, duties, self.options.connections).await;
+        for node in self.load.each_node() {
+            for number in 0..slots.min(SLOTS_PER_ROUND) {
+                node.burst(&self.chain, &duties(&self.share(number, SLOTS_PER_ROUND), |_| randao.clone())).await;
             }
         }
     }
 
-    async fn play_slot(&self, number: u64, measured: &mut Measured) -> Result<()> {
+    /// Runs the next slot.
+    pub async fn play(&mut self, shape: Shape, measured: &mut Measured) -> Result<()> {
+        let number = self.played;
+        self.played += 1;
         let slot = self.slot(number);
-        let proposer = [&self.keys[usize::try_from(number).unwrap_or(0) % self.keys.len()]];
-        let randao = self.burst(proposer, |_| self.chain.randao(slot)).await;
-        measured.add("randao", &randao);
+        // What the nodes did between slots is no part of either.
+        laps(&mut self.meters)?;
+
+        let proposer = [self.keys[usize::try_from(number).unwrap_or(0) % self.keys.len()]];
+        measured.add("randao", &self.each(&proposer, |_| self.chain.randao(slot)).await.tally);
         if self.chain.signs_headers(slot) {
-            measured.add("block", &self.burst(proposer, |_| self.chain.block(slot, 1)).await);
+            measured.add("block", &self.each(&proposer, |_| self.chain.block(slot, 1)).await.tally);
         }
+        self.settle(measured).await?;
 
         let attesters = self.share(number, SLOTS_PER_ROUND);
-        let votes: Vec<Vote> = (0..attesters.len()).map(|position| self.vote(slot, position)).collect();
-        let shared = self.chain.attestation(&self.vote(slot, 0));
-        let before = self.usage()?;
-        let attestations = self
-            .burst(attesters.iter().copied(), |position| {
-                if self.options.distinct_roots { self.chain.attestation(&votes[position]) } else { shared.clone() }
-            })
-            .await;
-        measured.attestation_cpu += self.usage()?.since(&before).values().sum::<u64>();
-        measured.add("attestation", &attestations);
+        let attestation = |position| self.chain.attestation(&self.vote(slot, position));
+        let attestations = if shape.distinct_roots {
+            self.each(&attesters, attestation).await
+        } else {
+            self.all(&attesters, &attestation(0)).await
+        };
+        let cpu = self.settle(measured).await?;
+        measured.add_attestations(&attestations.tally, &cpu);
 
         let committee = self.share(number, SYNC_SHARE);
-        let message = self.chain.sync_message(slot, 1);
-        measured.add("sync_message", &self.burst(committee, |_| message.clone()).await);
-        self.aggregate(slot, &attesters, &votes, measured).await;
+        measured.add("sync_message", &self.all(&committee, &self.chain.sync_message(slot, 1)).await.tally);
+        self.aggregate(slot, &attesters[..attesters.len().min(AGGREGATORS)], measured).await;
+        self.settle(measured).await?;
         Ok(())
     }
 
-    async fn aggregate(&self, slot: Slot, attesters: &[&PublicKey], votes: &[Vote], measured: &mut Measured) {
-        let aggregators = &attesters[..attesters.len().min(AGGREGATORS)];
-        let proof = self.chain.selection_proof(slot);
-        let proofs = self.burst(aggregators.iter().copied(), |_| proof.clone()).await;
-        measured.add("selection_proof", &proofs);
-        let nothing = Signature([0; 96]);
-        let aggregates = self
-            .burst(aggregators.iter().copied(), |position| {
-                let proof = proofs.signatures[position].unwrap_or(nothing);
-                self.chain.aggregate_and_proof(&votes[position], position as u64, &proof)
-            })
-            .await;
-        measured.add("aggregate_and_proof", &aggregates);
+    /// Kills the leader so many times, and returns the gap until the next signature after each.
+    pub async fn kill_leaders(&self, kills: usize) -> Result<Vec<Duration>> {
+        let first_epoch = self.chain.network().epoch_at_slot(self.slot(self.played)) + 2;
+        let mut gaps = Vec::new();
+        // One vote per validator and epoch, so that no try can be refused.
+        let mut number: u64 = 0;
+        for _ in 0..kills {
+            let next = || {
+                let validator = usize::try_from(number).unwrap_or(0) % self.keys.len();
+                let target = first_epoch + number / self.keys.len() as u64;
+                number += 1;
+                let body = self.chain.attestation(&self.vote(self.chain.first_slot(target), 0));
+                Duty { public_key: self.keys[validator], body }
+            };
+            let kill = faults::kill_leader(&self.dir, next).await?;
+            gaps.push(kill.gap);
+            faults::until_back(&self.dir, kill.leader, kill.pid).await?;
+        }
+        Ok(gaps)
     }
 
-    async fn burst<'k>(
-        &self,
-        keys: impl IntoIterator<Item = &'k PublicKey>,
-        body: impl Fn(usize) -> bytes::Bytes,
-    ) -> Burst {
-        let duty = |(position, key): (usize, &PublicKey)| Duty { public_key: *key, body: body(position) };
-        let duties = keys.into_iter().enumerate().map(duty).collect();
-        burst(self.client, self.chain, duties, self.options.connections).await
+    async fn aggregate(&self, slot: Slot, aggregators: &[PublicKey], measured: &mut Measured) {
+        let proofs = self.all(aggregators, &self.chain.selection_proof(slot)).await;
+        measured.add("selection_proof", &proofs.tally);
+        let aggregate = |position: usize| {
+            let proof = proofs.signatures[position].unwrap_or(Signature([0; 96]));
+            self.chain.aggregate_and_proof(&self.vote(slot, position), position as u64, &proof)
+        };
+        measured.add("aggregate_and_proof", &self.each(aggregators, aggregate).await.tally);
     }
 
-    /// The validators whose turn it is in this slot.
-    fn share(&self, number: u64, parts: usize) -> Vec<&PublicKey> {
-        let turn = usize::try_from(number).unwrap_or(0) % parts;
-        self.keys.iter().skip(turn).step_by(parts).collect()
+    /// Each validator signs a message of its own.
+    async fn each(&self, keys: &[PublicKey], body: impl Fn(usize) -> Bytes) -> Burst {
+        self.load.burst(&self.chain, &duties(keys, body)).await
+    }
+
+    /// All validators sign the same message.
+    async fn all(&self, keys: &[PublicKey], body: &Bytes) -> Burst {
+        self.each(keys, |_| body.clone()).await
+    }
+
+    async fn settle(&mut self, measured: &mut Measured) -> Result<Vec<Duration>> {
+        let used = settle(&mut self.meters).await?;
+        self.node_ids.iter().zip(&used).for_each(|(id, used)| *measured.cpu.entry(*id).or_default() += *used);
+        Ok(used)
+    }
+
+    fn share(&self, number: u64, parts: u64) -> Vec<PublicKey> {
+        share(self.keys.len(), number, parts).map(|position| self.keys[position]).collect()
     }
 
     fn vote(&self, slot: Slot, head: usize) -> Vote {
@@ -168,30 +207,11 @@ impl<'b> Bench<'b> {
 
     /// Slots are numbered so that every validator attests at most once per epoch, on networks with short epochs too.
     fn slot(&self, number: u64) -> Slot {
-        let per_epoch = self.chain.network().slots_per_epoch().min(SLOTS_PER_ROUND as u64);
+        let per_epoch = self.chain.network().slots_per_epoch().min(SLOTS_PER_ROUND);
         self.chain.first_slot(self.first_epoch + number / per_epoch) + number % per_epoch
     }
-
-    fn usage(&self) -> Result<Usage> {
-        let pids: Vec<u32> = self.pids.values().copied().collect();
-        Usage::read(&pids).context("the CPU time of a node process cannot be read")
-    }
 }
 
-impl Measured {
-    fn add(&mut self, duty: &'static str, burst: &Burst) {
-        self.tallies.entry(duty).or_default().add(&burst.tally);
-    }
-}
-
-/// The cluster is idle meanwhile, so wall time equals CPU time; the median discards interrupted samples.
-fn measure_plain(reference: &ReferenceSigner, slot: u64, into: &mut Vec<f64>) {
-    for number in 0..BASELINES_PER_SLOT {
-        let mut root = Root([0; 32]);
-        root.0[..8].copy_from_slice(&slot.to_le_bytes());
-        root.0[8..16].copy_from_slice(&number.to_le_bytes());
-        let begun = Instant::now();
-        std::hint::black_box(reference.sign_plain(std::hint::black_box(&root)));
-        into.push(begun.elapsed().as_secs_f64() * 1e6);
-    }
+fn duties(keys: &[PublicKey], body: impl Fn(usize) -> Bytes) -> Vec<Duty> {
+    keys.iter().enumerate().map(|(position, key)| Duty { public_key: *key, body: body(position) }).collect()
 }

@@ -1,10 +1,11 @@
 //! Tests of the benchmark's calculations.
 #![allow(clippy::unwrap_used, clippy::float_cmp, reason = "tests")]
 
-use super::cpu::Usage;
+use super::cpu::Meter;
 use super::report::{Kills, median};
 use super::scrape::{Counters, Scraped, difference, samples};
-use std::time::{Duration, Instant};
+use rustix::time::{ClockId, clock_gettime};
+use std::time::Duration;
 
 #[test]
 fn the_median_is_the_middle() {
@@ -15,7 +16,7 @@ fn the_median_is_the_middle() {
 
 #[test]
 fn kills_are_told_in_milliseconds() {
-    let kills = Kills::new(vec![Duration::from_micros(800_040), Duration::from_millis(600)]);
+    let kills = Kills::of(vec![Duration::from_micros(800_040), Duration::from_millis(600)]).unwrap();
     assert_eq!((kills.count, kills.median_ms, kills.max_ms), (2, 700.0, 800.0));
 }
 
@@ -36,13 +37,12 @@ fn counters_are_differences_and_heartbeats_do_not_count() {
 }
 
 #[test]
-fn the_cpu_time_of_a_process_grows_with_its_work() {
-    let me = std::process::id();
-    let before = Usage::read(&[me]).unwrap();
-    let until = Instant::now() + Duration::from_secs(20);
-    let mut number = 1_u64;
-    while Usage::read(&[me]).unwrap().since(&before).get(&me).copied().unwrap_or(0) < 20_000_000 {
-        assert!(Instant::now() < until, "20 ms of CPU time were not counted");
-        (0..100_000_u64).for_each(|step| number = std::hint::black_box(number.wrapping_mul(step | 1)));
-    }
+fn the_cpu_time_of_a_thread_that_has_exited_is_counted() {
+    const WORK: Duration = Duration::from_millis(300);
+    let mut meter = Meter::start(std::process::id(), false).unwrap();
+    let work = || while Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap() < WORK {};
+    std::thread::spawn(work).join().unwrap();
+    // Rounding to ticks may hide 40 ms at either end.
+    let counted = meter.lap().unwrap();
+    assert!(counted >= WORK - Duration::from_millis(80), "{counted:?}");
 }
