@@ -9,6 +9,7 @@
 //!                                          fork_info, network -> domain ----> signing root, compared with the claim
 //! ```
 
+mod batch;
 mod containers;
 mod cursor;
 mod domain;
@@ -25,6 +26,7 @@ mod versioned;
 #[cfg(test)]
 mod tests;
 
+pub use batch::SignBatch;
 pub use error::ParseError;
 pub use particulars::{Moment, Particulars};
 pub use request::{SignRequest, Unslashable};

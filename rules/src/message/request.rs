@@ -48,13 +48,15 @@ pub struct Unslashable {
 impl SignRequest {
     /// Parses a request body and computes its signing root. The error text is meant for the client (status 400).
     pub fn parse(public_key: PublicKey, body: &[u8], network: &Network) -> Result<Self, ParseError> {
-        let json = Json::read(body)?;
-        let body = Cursor::top(&json)?;
+        Self::read(public_key, &Cursor::top(&Json::read(body)?)?, network)
+    }
+
+    pub(super) fn read(public_key: PublicKey, body: &Cursor<'_, '_>, network: &Network) -> Result<Self, ParseError> {
         let signing_type = signing_type(&body.field("type")?)?;
         let (message, path) =
-            signing_type.read(&body, network).map_err(|error| unknown_fork(&body, network).unwrap_or(error))?;
+            signing_type.read(body, network).map_err(|error| unknown_fork(body, network).unwrap_or(error))?;
         let signing_root = domain::signing_root(&message.object_root, &message.domain);
-        let is_confirmed = compare_with_claim(&body, signing_root);
+        let is_confirmed = compare_with_claim(body, signing_root);
         // An unknown fork may have changed any container; only a matching root from the client shows otherwise.
         if is_confirmed != Ok(true)
             && let Some((version, chain)) = message.fork_version.zip(message.genesis_validators_root)
@@ -78,7 +80,7 @@ impl SignRequest {
     }
 }
 
-fn signing_type(at: &Cursor<'_, '_>) -> Result<SigningType, ParseError> {
+pub(super) fn signing_type(at: &Cursor<'_, '_>) -> Result<SigningType, ParseError> {
     let name = at.text()?;
     if name.eq_ignore_ascii_case(BLS_TO_EXECUTION_CHANGE) {
         return Err(ParseError::BlsToExecutionChange);

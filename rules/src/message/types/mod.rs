@@ -88,18 +88,19 @@ signing_types! {
     agreed {
         Block = "BLOCK" => block::read, DUTY.at(Priority::Blocks);
         BlockV2 = "BLOCK_V2" => block::read_v2, DUTY.at(Priority::Blocks);
-        Attestation = "ATTESTATION" => attestation::read, DUTY.at(Priority::Attestations);
+        Attestation = "ATTESTATION" => attestation::read, DUTY.at(Priority::Attestations).batchable();
         VoluntaryExit = "VOLUNTARY_EXIT" => voluntary_exit::read, NOT_A_DUTY;
     }
     // Not slashable: signed by the node that is asked.
     local {
-        AggregationSlot = "AGGREGATION_SLOT" => aggregation_slot::read, DUTY;
+        AggregationSlot = "AGGREGATION_SLOT" => aggregation_slot::read, DUTY.batchable();
         AggregateAndProof = "AGGREGATE_AND_PROOF" => aggregate::read, DUTY;
         AggregateAndProofV2 = "AGGREGATE_AND_PROOF_V2" => aggregate::read, DUTY;
-        RandaoReveal = "RANDAO_REVEAL" => randao_reveal::read, DUTY.at(Priority::Proposals);
+        RandaoReveal = "RANDAO_REVEAL" => randao_reveal::read, DUTY.at(Priority::Proposals).batchable();
         Deposit = "DEPOSIT" => deposit::read, NOT_A_DUTY;
-        SyncCommitteeMessage = "SYNC_COMMITTEE_MESSAGE" => sync_committee::read_message, DUTY;
-        SyncCommitteeSelectionProof = "SYNC_COMMITTEE_SELECTION_PROOF" => sync_committee::read_selection_proof, DUTY;
+        SyncCommitteeMessage = "SYNC_COMMITTEE_MESSAGE" => sync_committee::read_message, DUTY.batchable();
+        SyncCommitteeSelectionProof = "SYNC_COMMITTEE_SELECTION_PROOF"
+            => sync_committee::read_selection_proof, DUTY.batchable();
         SyncCommitteeContributionAndProof = "SYNC_COMMITTEE_CONTRIBUTION_AND_PROOF"
             => sync_committee::read_contribution, DUTY;
         ValidatorRegistration = "VALIDATOR_REGISTRATION" => validator_registration::read, NOT_A_DUTY.with_fee_recipient();
@@ -107,7 +108,7 @@ signing_types! {
         ExecutionPayloadEnvelope = "EXECUTION_PAYLOAD_ENVELOPE"
             => execution_payload_envelope::read, DUTY.at(Priority::Proposals);
         PayloadAttestationMessage = "PAYLOAD_ATTESTATION_MESSAGE" | "PAYLOAD_ATTESTATION" | "PAYLOAD_ATTESTATION_DATA"
-            => payload_attestation::read, DUTY;
+            => payload_attestation::read, DUTY.batchable();
         ProposerPreferences = "PROPOSER_PREFERENCES" => proposer_preferences::read, DUTY.with_fee_recipient();
         BuilderRequestAuth = "BUILDER_REQUEST_AUTH" | "REQUEST_AUTH" => builder_request_auth::read, DUTY;
         InclusionList = "INCLUSION_LIST" => inclusion_list::read, DUTY;
@@ -140,16 +141,22 @@ pub enum Priority {
 #[derive(Clone, Copy)]
 struct Traits {
     is_duty: bool,
+    is_batchable: bool,
     names_fee_recipient: bool,
     priority: Priority,
 }
 
-const DUTY: Traits = Traits { is_duty: true, names_fee_recipient: false, priority: Priority::Others };
+const DUTY: Traits =
+    Traits { is_duty: true, is_batchable: false, names_fee_recipient: false, priority: Priority::Others };
 const NOT_A_DUTY: Traits = Traits { is_duty: false, ..DUTY };
 
 impl Traits {
     const fn at(self, priority: Priority) -> Self {
         Self { priority, ..self }
+    }
+
+    const fn batchable(self) -> Self {
+        Self { is_batchable: true, ..self }
     }
 
     const fn with_fee_recipient(self) -> Self {
@@ -169,6 +176,12 @@ impl SigningType {
     #[must_use]
     pub const fn is_duty(self) -> bool {
         self.traits().is_duty
+    }
+
+    /// Whether several validators sign the same message of this type: it names none of them.
+    #[must_use]
+    pub const fn is_batchable(self) -> bool {
+        self.traits().is_batchable
     }
 
     /// Whether the message names the proposer's fee recipient. Bids and payloads name the builder's.
