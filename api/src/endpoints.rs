@@ -54,6 +54,7 @@ pub(crate) fn validator_clients() -> Vec<Endpoint> {
     let list_keys = Requirement::Operation(Operation::ListKeys);
     vec![
         endpoint("/api/v1/eth2/sign/{identifier}", Requirement::Signing, SHORT, post(eth2::sign::post)),
+        endpoint("/api/v1/eth2/sign", Requirement::Signing, SHORT, post(eth2::batch::post)),
         endpoint("/api/v1/eth2/publicKeys", list_keys, SHORT, get(eth2::list::public_keys)),
         endpoint("/api/v1/eth2/highWatermark", list_keys, SHORT, get(eth2::list::high_watermark)),
         endpoint(health::UPCHECK, Requirement::Nothing, SHORT, get(health::upcheck)),

@@ -118,7 +118,7 @@ impl ApiError {
         self.status().is_server_error()
     }
 
-    fn status(&self) -> StatusCode {
+    pub(crate) fn status(&self) -> StatusCode {
         match self {
             Self::BadRequest(_) | Self::Host(HostProblem::Missing | HostProblem::Several) => StatusCode::BAD_REQUEST,
             Self::Host(HostProblem::NotAllowed(_)) | Self::Forbidden(_) => StatusCode::FORBIDDEN,
@@ -143,7 +143,7 @@ impl ApiError {
     }
 
     /// Notes this answer in the request's span. What did not parse may be quoted, so that reason is left out.
-    fn describe(&self, record: &mut Record) {
+    pub(crate) fn describe(&self, record: &mut Record) {
         record.text("consigner.outcome", self.outcome());
         if self.is_our_failure() {
             record.text("error.type", self.status().as_str().to_owned());

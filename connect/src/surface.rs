@@ -179,6 +179,7 @@ mod tests {
         let cases = [
             ("POST", sign, Ok(("POST", sign, RetryPolicy::UntilDeadline))),
             ("POST", "//api//v1/eth2/sign/0xab", Ok(("POST", sign, RetryPolicy::UntilDeadline))),
+            ("POST", "/api/v1/eth2/sign/", Ok(("POST", "/api/v1/eth2/sign", RetryPolicy::UntilDeadline))),
             ("POST", "/api/v1/eth2/sign/0xab/", Ok(("POST", sign, RetryPolicy::UntilDeadline))),
             (
                 "GET",

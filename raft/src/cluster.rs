@@ -11,6 +11,7 @@ use crate::local::LocalNode;
 use crate::peer::Peers;
 use crate::proposals::Proposals;
 use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, Routing};
+use crate::proposals::authorize::Asked;
 use crate::rejoin::Rejoin;
 use crate::same_network::SameNetwork;
 use crate::status::activity::ActivityLog;
@@ -53,29 +54,31 @@ impl Deref for Cluster {
 }
 
 impl Cluster {
-    /// Gets a permit to sign. `peer` is the authenticated client's name; `admit` checks that the applied state allows
-    /// it this signature.
+    /// Gets a permit for each request, in order. `peer` is the authenticated client's name; `admit` checks that the
+    /// applied state allows it a signature. The requests, at most [`consigner_rules::SignBatch::KEYS_MAX`], share one
+    /// log entry.
     ///
     /// A request that needs consensus is admitted under the policy version that its record carries: a policy change
     /// ordered before the record makes it stale, and `admit` runs again. Any other request is admitted by a node with a
     /// live lease, before signing and again afterwards, in [`Cluster::may_release`].
     ///
-    /// # Errors
-    /// Nothing was signed. Only `Refused` is permanent.
+    /// Of the errors, only `Refused` is permanent.
     #[expect(clippy::disallowed_methods, reason = "the one place where permits are minted from committed verdicts")]
     pub async fn authorize(
         &self,
-        request: &SignRequest,
+        requests: &[SignRequest],
         peer: &str,
         routing: Routing,
         admit: Admit<'_>,
-    ) -> Result<SignPermit, AuthorizeError> {
-        match self.obtain_authorization(request, peer, routing, admit).await? {
+    ) -> Vec<Result<SignPermit, AuthorizeError>> {
+        let mint = |authorization| match authorization {
             Authorization::Agreed(verdict) => SignPermit::from_verdict(&verdict.answer)
                 .map(|permit| permit.recorded_at(verdict.index))
-                .ok_or_else(|| AuthorizeError::Unavailable { reason: "the verdict does not allow signing".to_owned() }),
+                .ok_or_else(|| AuthorizeError::unavailable("the verdict does not allow signing")),
             Authorization::Local(unslashable) => Ok(SignPermit::unslashable(unslashable)),
-        }
+        };
+        let authorizations = self.obtain_authorizations(Asked { requests, peer, routing, admit }).await;
+        authorizations.map(|authorization| authorization.and_then(mint)).collect()
     }
 
     /// Reads the applied state. Keep `read` short: it holds up `apply`.

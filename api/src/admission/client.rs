@@ -7,9 +7,10 @@ use super::recent::Purpose;
 use crate::app::ListenerState;
 use crate::audit;
 use crate::error::ApiError;
+use crate::limits::RateLimit;
 use axum::extract::FromRequestParts;
 use consigner_base::time::now_ms;
-use consigner_rules::policy::Operation;
+use consigner_rules::policy::{Operation, Rate};
 use consigner_rules::{Network, SignRequest, Slot, State};
 use http::request::Parts;
 use std::sync::Arc;
@@ -29,10 +30,20 @@ impl Client {
         Authorizer { shared: &self.shared, caller: &self.caller }
     }
 
-    /// Checks that the policy of `state` lets the caller have this signed. Called when the intent is created, whenever
-    /// the policy changes while it is in flight, and before the signature is released.
+    /// Checks that the policy of `state` lets the caller have this signed. Called on arrival, whenever its intent is
+    /// sent again, and before the signature is released.
     pub(crate) fn may_sign(&self, state: &State, request: &SignRequest) -> Result<(), String> {
         self.authorizer().may_sign(state, request, self.slot).map(drop)
+    }
+
+    /// Counts more calls against the caller's rates, beside the one of its admission. Returns the answers to those that
+    /// are too many.
+    pub(crate) fn count_calls(&self, calls: usize) -> Result<Vec<ApiError>, ApiError> {
+        // The next admission decides: it denies only in contact with a quorum.
+        let changed = |_| ApiError::Unavailable("the access policy changed on the way".to_owned());
+        let permission = authorize_locally(&self.shared, &self.caller, Requirement::Signing).map_err(changed)?;
+        let rate = permission.rate.map(|Rate { per_second, burst }| RateLimit { burst, per_second });
+        Ok((0..calls).filter_map(|_| self.shared.limiter.admit(&permission.client, rate).err()).collect())
     }
 
     /// Whether the caller may still list keys: a barrier may have brought a new policy.

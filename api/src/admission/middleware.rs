@@ -12,7 +12,7 @@ use super::recent::Purpose;
 use crate::app::ListenerState;
 use crate::audit::{AuditRateLimit, Auditor, Operation};
 use crate::error::ApiError;
-use crate::eth2::trace::{self, SIGN};
+use crate::eth2::trace;
 use crate::health;
 use crate::overview::record;
 use axum::extract::{Request, State};
@@ -109,7 +109,7 @@ async fn answer(admission: &Admission, request: Request, next: Next) -> Response
     let body = drained(&parts, body, &admission.drains);
     let target = OriginalTarget::of(&parts.uri);
     if let Err(refusal) = admission.check(&mut parts) {
-        if parts.uri.path().contains(SIGN) {
+        if trace::sign_route(parts.uri.path()).is_some() {
             crate::metrics::sign_not_admitted(&refusal);
             admission.shared.iter().for_each(|shared| record::answered(&shared.app.cluster, None, Some(&refusal)));
         }

@@ -14,10 +14,10 @@ use consigner_base::trace::annotate;
 use consigner_rules::{PublicKey, SignPermit, SignRequest, SigningType};
 use std::time::Instant;
 
-/// One sign request in flight.
+/// One sign request in flight. A batch is one until it is parsed, and then one for each key.
 pub(super) struct SignAttempt<'a> {
     client: &'a Client,
-    key: PublicKey,
+    key: Option<PublicKey>,
     started: Instant,
     signing_type: Option<SigningType>,
     /// When it began to wait for the cluster's verdict.
@@ -28,11 +28,13 @@ pub(super) struct SignAttempt<'a> {
 }
 
 impl<'a> SignAttempt<'a> {
-    pub(super) fn begin(client: &'a Client, key: PublicKey) -> Self {
+    pub(super) fn begin(client: &'a Client, key: Option<PublicKey>) -> Self {
         let started = Instant::now();
         annotate(|record| {
             record.text("consigner.client", client.name.clone());
-            record.text("consigner.public_key", key.to_string());
+            if let Some(key) = key {
+                record.text("consigner.public_key", key.to_string());
+            }
         });
         Self { client, key, started, signing_type: None, asked: None, log_index: None, is_answered: false }
     }
@@ -43,9 +45,19 @@ impl<'a> SignAttempt<'a> {
         annotate(|record| trace::parsed(record, request));
     }
 
+    /// The body of a batch was parsed.
+    pub(super) fn one_for_each(mut self, requests: &[SignRequest]) -> Vec<Self> {
+        if let Some(first) = requests.first() {
+            self.parsed(first);
+        }
+        let each = requests.iter().map(|request| Self { key: Some(request.public_key), ..self }).collect();
+        self.is_answered = true;
+        each
+    }
+
     /// The cluster is asked for its verdict.
-    pub(super) fn asks(&mut self) {
-        self.asked = Some(Instant::now());
+    pub(super) const fn asks(&mut self, now: Instant) {
+        self.asked = Some(now);
     }
 
     fn time_agreement(&mut self) {
@@ -91,6 +103,7 @@ impl<'a> SignAttempt<'a> {
             Some(ApiError::Forbidden(_) | ApiError::Unauthorized(_)) => {
                 (Outcome::Refused, Some(AuditRateLimit::Denied))
             }
+            Some(ApiError::TooMany { .. }) => (Outcome::Refused, Some(AuditRateLimit::TooMany)),
             Some(ApiError::NotLeader { .. }) => return,
             Some(_) if limit.is_some() => (Outcome::Failed, Some(AuditRateLimit::Failed)),
             None | Some(_) => return,
@@ -98,7 +111,7 @@ impl<'a> SignAttempt<'a> {
         let actor = self.client.caller.actor();
         let reason = error.map_or_else(|| "signed".to_owned(), ApiError::to_string);
         let event = Event::new(&actor, Operation::Sign(self.signing_type), outcome, &reason);
-        let event = Event { key: Some(&self.key), log_index: self.log_index, ..event };
+        let event = Event { key: self.key.as_ref(), log_index: self.log_index, ..event };
         match limit {
             // The log has a line of its own for these.
             Some(AuditRateLimit::Slashable) => audit.record_unlogged_rate_limited(AuditRateLimit::Slashable, &event),
@@ -118,26 +131,26 @@ impl<'a> SignAttempt<'a> {
         if !may_write {
             return;
         }
-        let key = &self.key;
+        let key = self.key.as_ref().map(tracing::field::display);
         let peer = &self.client.caller.peer.addr;
         let client = &self.client.name;
         let kind = self.signing_type.map_or("unknown", SigningType::name);
         match error {
-            None => tracing::debug!(%key, kind, %peer, client, "signed"),
+            None => tracing::debug!(key, kind, %peer, client, "signed"),
             Some(ApiError::Refused { violation, .. }) => {
-                tracing::warn!(%key, kind, %peer, client, %violation, "refused to sign");
+                tracing::warn!(key, kind, %peer, client, %violation, "refused to sign");
             }
             Some(ApiError::OtherChain { expected, got }) => {
-                tracing::warn!(%key, kind, %peer, client, %expected, %got, "refused to sign for another chain");
+                tracing::warn!(key, kind, %peer, client, %expected, %got, "refused to sign for another chain");
             }
             Some(ApiError::NotLeader { api_url, .. }) => {
-                tracing::debug!(%key, kind, %peer, client, api_url, "redirected");
+                tracing::debug!(key, kind, %peer, client, api_url, "redirected");
             }
             Some(failed) if failed.is_our_failure() => {
-                tracing::warn!(%key, kind, %peer, client, reason = failed.to_string(), "a duty is not answered");
+                tracing::warn!(key, kind, %peer, client, reason = failed.to_string(), "a duty is not answered");
             }
             Some(other) => {
-                tracing::info!(%key, kind, %peer, client, outcome = other.outcome(), error = ?other, "not signed");
+                tracing::info!(key, kind, %peer, client, outcome = other.outcome(), error = ?other, "not signed");
             }
         }
     }

@@ -1,7 +1,9 @@
 //! The endpoints of validator clients, compatible with Web3Signer.
 
 mod attempt;
+pub(crate) mod batch;
 mod identifier;
 pub(crate) mod list;
 pub(crate) mod sign;
+mod steps;
 pub(crate) mod trace;

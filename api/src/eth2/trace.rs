@@ -1,32 +1,39 @@
 //! The span of a sign request, from its head to its answer. HTTP attributes have OpenTelemetry's names.
 
+use crate::error::ApiError;
 use axum::extract::Request;
 use axum::response::Response;
 use consigner_base::trace::{self, Context, Record, Span};
 use consigner_net::Peer;
 use consigner_raft::AuthorizeError;
-use consigner_rules::{Moment, SignPermit, SignRequest};
+use consigner_rules::{Moment, SignPermit, SignRequest, Signature};
 use http::{HeaderMap, Method};
 
-const NAME: &str = "POST /api/v1/eth2/sign/{identifier}";
-
-/// Part of the path of every sign request, for the steps that run before a route is chosen.
-pub(crate) const SIGN: &str = "/eth2/sign/";
+/// The name of a sign request's span; `None` for other paths. For the steps that run before a route is chosen.
+pub(crate) fn sign_route(path: &str) -> Option<&'static str> {
+    let mut below = path.split('/').filter(|segment| !segment.is_empty()).skip_while(|segment| *segment != "eth2");
+    match (below.nth(1), below.next()) {
+        (Some("sign"), Some(_)) => Some("POST /api/v1/eth2/sign/{identifier}"),
+        (Some("sign"), None) => Some("POST /api/v1/eth2/sign"),
+        _ => None,
+    }
+}
 
 /// The span of a sign request; other requests are not traced.
 pub(crate) fn begin(request: &Request) -> Span {
-    if !trace::is_on() || request.method() != Method::POST || !request.uri().path().contains(SIGN) {
+    if !trace::is_on() || request.method() != Method::POST {
         return Span::default();
     }
+    let Some(name) = sign_route(request.uri().path()) else { return Span::default() };
     let caller = caller(request.headers());
-    let mut span = Span::server(NAME, caller);
+    let mut span = Span::server(name, caller);
     span.annotate(|record| {
         if caller.is_some() {
             let headers = request.headers().get_all("tracestate");
             record.tracestate = trace::tracestate(headers.iter().filter_map(|value| value.to_str().ok()));
         }
         record.text("http.request.method", "POST");
-        record.text("http.route", NAME.trim_start_matches("POST "));
+        record.text("http.route", name.trim_start_matches("POST "));
         record.text("url.scheme", "https");
         if let Some(peer) = request.extensions().get::<Peer>() {
             record.text("client.address", peer.addr.ip().to_string());
@@ -54,16 +61,31 @@ pub(super) fn parsed(record: &mut Record, request: &SignRequest) {
 }
 
 /// A refusal is an answer; only the lack of one is a failure.
-pub(super) fn authorized(record: &mut Record, answer: &Result<SignPermit, AuthorizeError>) {
-    if let Err(AuthorizeError::Unavailable { reason }) = answer {
-        record.fail(reason);
+pub(super) fn authorized(record: &mut Record, answers: &[Result<SignPermit, AuthorizeError>]) {
+    for answer in answers {
+        if let Err(AuthorizeError::Unavailable { reason }) = answer {
+            return record.fail(reason);
+        }
     }
 }
 
-/// An error has described itself when it became the response.
+/// Every key got its signature.
+pub(super) fn signed(record: &mut Record) {
+    record.text("consigner.outcome", "signed");
+}
+
+/// A batch has the outcome of its first failure, or else of its first refusal.
+pub(super) fn batch_answered(record: &mut Record, results: &[Result<Signature, ApiError>]) {
+    let errors = || results.iter().filter_map(|result| result.as_ref().err());
+    record.number("consigner.keys", results.len() as u64);
+    record.number("consigner.keys_signed", (results.len() - errors().count()) as u64);
+    match errors().min_by_key(|error| !error.is_our_failure()) {
+        Some(error) => error.describe(record),
+        None => signed(record),
+    }
+}
+
+/// The outcome is noted by then: by the handler, or by the error that became the response.
 pub(crate) fn answered(record: &mut Record, response: &Response) {
     record.number("http.response.status_code", response.status().as_u16());
-    if response.status().is_success() {
-        record.text("consigner.outcome", "signed");
-    }
 }

@@ -47,10 +47,13 @@ pub(crate) struct ConcurrencyLimit {
     served_max: usize,
 }
 
-/// A slot, until it is dropped.
+/// Slots, until they are dropped.
 #[derive(Debug)]
 #[must_use = "the slot is given back at once"]
-pub(crate) struct Slot<'a>(&'a AtomicUsize);
+pub(crate) struct Slot<'a> {
+    taken: &'a AtomicUsize,
+    count: usize,
+}
 
 impl ConcurrencyLimit {
     /// `served_max` sign requests are served at one time; at least one.
@@ -60,12 +63,17 @@ impl ConcurrencyLimit {
 
     /// A slot for reading and parsing a body; `None` when all are taken.
     pub(crate) fn reader(&self) -> Option<Slot<'_>> {
-        take(&self.readers, self.served_max.saturating_mul(READERS_PER_SLOT))
+        take(&self.readers, 1, self.served_max.saturating_mul(READERS_PER_SLOT))
     }
 
-    /// A slot for signing; `None` when this priority's share is taken.
-    pub(crate) fn of(&self, priority: Priority) -> Option<Slot<'_>> {
-        take(&self.served, bound(self.served_max, priority))
+    /// Slots for so many signatures; `None` when this priority's share has no room for all of them.
+    pub(crate) fn of(&self, priority: Priority, count: usize) -> Option<Slot<'_>> {
+        take(&self.served, count, self.share(priority))
+    }
+
+    /// The slots that a priority gets on an idle node.
+    pub(crate) fn share(&self, priority: Priority) -> usize {
+        bound(self.served_max, priority)
     }
 }
 
@@ -76,14 +84,20 @@ fn bound(slots: usize, priority: Priority) -> usize {
     hundreds * percent(priority) + (rest * percent(priority)).div_ceil(100)
 }
 
-fn take(taken: &AtomicUsize, bound: usize) -> Option<Slot<'_>> {
-    let more = |count: usize| (count < bound).then_some(count + 1);
-    taken.fetch_update(Ordering::AcqRel, Ordering::Acquire, more).ok().map(|_| Slot(taken))
+fn take(taken: &AtomicUsize, count: usize, bound: usize) -> Option<Slot<'_>> {
+    let more = |before: usize| before.checked_add(count).filter(|after| *after <= bound);
+    taken.fetch_update(Ordering::AcqRel, Ordering::Acquire, more).ok().map(|_| Slot { taken, count })
+}
+
+impl Slot<'_> {
+    pub(crate) const fn count(&self) -> usize {
+        self.count
+    }
 }
 
 impl Drop for Slot<'_> {
     fn drop(&mut self) {
-        self.0.fetch_sub(1, Ordering::AcqRel);
+        self.taken.fetch_sub(self.count, Ordering::AcqRel);
     }
 }
 
@@ -96,7 +110,7 @@ mod tests {
 
     /// Takes as many slots as the priority gets.
     fn all(slots: &ConcurrencyLimit, priority: Priority) -> Vec<Slot<'_>> {
-        std::iter::from_fn(|| slots.of(priority)).collect()
+        std::iter::from_fn(|| slots.of(priority, 1)).collect()
     }
 
     #[test]
@@ -104,7 +118,7 @@ mod tests {
         let slots = ConcurrencyLimit::new(100);
         let taken: Vec<Vec<Slot<'_>>> = PRIORITIES.into_iter().map(|priority| all(&slots, priority)).collect();
         assert_eq!(taken.iter().map(Vec::len).collect::<Vec<_>>(), [60, 25, 10, 5]);
-        assert!(PRIORITIES.into_iter().all(|priority| slots.of(priority).is_none()));
+        assert!(PRIORITIES.into_iter().all(|priority| slots.of(priority, 1).is_none()));
         drop(taken);
         assert_eq!(
             all(&slots, Priority::Blocks).len(),
@@ -119,14 +133,14 @@ mod tests {
         let attestations = all(&slots, Priority::Attestations);
         assert_eq!(attestations.len(), 9);
         let _left = attestations.into_iter().take(6).collect::<Vec<_>>();
-        assert!(slots.of(Priority::Others).is_none(), "those of the greater priorities count");
+        assert!(slots.of(Priority::Others, 1).is_none(), "those of the greater priorities count");
     }
 
     #[test]
     fn small_nodes_serve_every_tier_and_large_numbers_do_not_wrap() {
         for served in [0, 1, 2, 7] {
             let slots = ConcurrencyLimit::new(served);
-            assert!(PRIORITIES.into_iter().all(|priority| slots.of(priority).is_some()), "{served}");
+            assert!(PRIORITIES.into_iter().all(|priority| slots.of(priority, 1).is_some()), "{served}");
         }
         assert_eq!(bound(usize::MAX, Priority::Blocks), usize::MAX);
         assert!(PRIORITIES.windows(2).all(|pair| bound(usize::MAX, pair[0]) < bound(usize::MAX, pair[1])));
@@ -134,9 +148,19 @@ mod tests {
     }
 
     #[test]
+    fn a_batch_takes_a_slot_for_each_key_or_none() {
+        let slots = ConcurrencyLimit::new(100);
+        let batch = slots.of(Priority::Attestations, 80).unwrap();
+        assert!(slots.of(Priority::Attestations, 6).is_none());
+        assert_eq!(all(&slots, Priority::Attestations).len(), 5);
+        drop(batch);
+        assert_eq!(all(&slots, Priority::Attestations).len(), 85);
+    }
+
+    #[test]
     fn readers_have_places_of_their_own() {
         let slots = ConcurrencyLimit::new(1);
-        let _served = slots.of(Priority::Blocks);
+        let _served = slots.of(Priority::Blocks, 1);
         let readers: Vec<Slot<'_>> = std::iter::from_fn(|| slots.reader()).collect();
         assert_eq!(readers.len(), READERS_PER_SLOT);
         drop(readers);

@@ -10,7 +10,8 @@ use consigner_rules::{PublicKey, SigningType, Violation};
 #[derive(Clone, Copy)]
 pub(crate) struct Asked<'a> {
     pub(crate) client: &'a str,
-    pub(crate) key: PublicKey,
+    /// `None` for a batch that was not parsed.
+    pub(crate) key: Option<PublicKey>,
     pub(crate) signing_type: Option<SigningType>,
 }
 
@@ -41,7 +42,7 @@ fn refusal(cluster: &Cluster, asked: Option<Asked<'_>>) -> Refusal {
         time_ms: now_ms(),
         node: cluster.node_id(),
         signing_type: asked.and_then(|asked| Some(asked.signing_type?.name().to_owned())),
-        pubkey: asked.map(|asked| asked.key),
+        pubkey: asked.and_then(|asked| asked.key),
         client: asked.map(|asked| asked.client.to_owned()),
         ..Refusal::default()
     }

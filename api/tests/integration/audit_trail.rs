@@ -2,7 +2,7 @@
 
 use crate::support::keystores::{KEYSTORES, delete_keys, enabled, history, import_of, post_keys, statuses, with_body};
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
-use crate::support::{Ask, LONG, Node, get, post, sign_path};
+use crate::support::{Ask, LONG, Node, batch, get, post, sign_path};
 use axum::Router;
 use consigner_api::audit::{AuditSink, Auditor};
 use consigner_api::{AlreadyRunning, ReloadStatus, Reloader, router};
@@ -286,4 +286,20 @@ async fn a_change_whose_outcome_cannot_be_recorded_says_so_and_its_repetition_te
         ("key_delete", "unchanged"),
     ]);
     assert_eq!(sink.told(), expected.map(|(what, outcome)| (what.to_owned(), outcome)).collect::<Vec<_>>());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_key_of_a_batch_has_the_line_of_a_single_request() {
+    let (node, router, sink) = node(1).await;
+    node.import(&[interop_secret(1), interop_secret(2)]).await;
+    let keys = [0, 1, 2].map(|number| interop_secret(number).public_key());
+    assert_eq!(sign(&attestation(EPOCH, EPOCH + 1, 1)).through(&router).await.status, 200);
+    sink.take();
+    assert_eq!(batch(&keys, &attestation(EPOCH, EPOCH + 1, 2)).through(&router).await.statuses(), [412, 200, 200]);
+    let lines = sink.take();
+    assert_eq!(lines.iter().map(|line| line.outcome).collect::<Vec<_>>(), ["refused", "done", "done"]);
+    for (line, key) in lines.iter().zip(keys) {
+        assert_eq!((line.operation, line.key), ("ATTESTATION", Some(key)));
+        assert!(line.log_index.is_some() && line.log_index == lines[0].log_index, "{lines:?}");
+    }
 }

@@ -3,6 +3,7 @@
 use crate::support::messages::{EPOCH, attestation, mainnet, randao};
 use crate::support::{Ask, LONG, Node, Site, get, post, sign_path};
 use consigner_api::FollowerRequests;
+use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_rules::PublicKey;
 use http::header::{LOCATION, USER_AGENT};
@@ -14,12 +15,17 @@ const DOES_NOT: &str = "Java-http-client/17.0.9";
 
 /// Three serving nodes with one key, the leader first.
 async fn cluster() -> (Vec<Node>, PublicKey) {
+    let secrets = [interop_secret(0)];
+    (cluster_with(&secrets).await, secrets[0].public_key())
+}
+
+/// Three serving nodes, the leader first.
+pub async fn cluster_with(secrets: &[SecretKey]) -> Vec<Node> {
     let (network, root) = mainnet();
     let site = Site::new(network, root);
     let mut nodes = vec![site.node(1).await, site.node(2).await, site.node(3).await];
     nodes[0].initialise(&[&nodes[0], &nodes[1], &nodes[2]]).await;
-    let secret = interop_secret(0);
-    nodes[0].import(std::slice::from_ref(&secret)).await;
+    nodes[0].import(secrets).await;
     for node in &nodes {
         node.until_ready().await;
     }
@@ -28,7 +34,7 @@ async fn cluster() -> (Vec<Node>, PublicKey) {
         for index in 0..nodes.len() {
             if get("/leader").of(&nodes[index]).await.status == 200 {
                 nodes.swap(0, index);
-                return (nodes, secret.public_key());
+                return nodes;
             }
         }
         assert!(Instant::now() < deadline, "no node led");

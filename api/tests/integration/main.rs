@@ -5,6 +5,7 @@
 mod support;
 
 mod audit_trail;
+mod batch;
 mod clients;
 mod deletion;
 mod floor;

@@ -87,6 +87,16 @@ impl Answer {
         self.json()["error"].as_str().expect("every error has a sentence").to_owned()
     }
 
+    /// The status of each result of a batch.
+    pub fn statuses(&self) -> Vec<u64> {
+        assert_eq!(self.status, 200, "{}", self.body);
+        let status = |result: &Value| {
+            assert_eq!(result.as_object().unwrap().len(), 2, "the identifier and one more field: {result}");
+            if result["signature"].is_string() { 200 } else { result["error"]["code"].as_u64().unwrap() }
+        };
+        self.json().as_array().unwrap().iter().map(status).collect()
+    }
+
     pub fn content_type(&self) -> &str {
         self.headers[header::CONTENT_TYPE].to_str().unwrap()
     }
@@ -409,6 +419,11 @@ pub fn secret(hexadecimal: &str) -> SecretKey {
 
 pub fn sign_path(key: &PublicKey) -> String {
     format!("/api/v1/eth2/sign/{key}")
+}
+
+/// One message for many keys.
+pub fn batch(identifiers: &[impl serde::Serialize], message: &Value) -> Ask {
+    post("/api/v1/eth2/sign", serde_json::json!({"identifiers": identifiers, "signing_request": message}).to_string())
 }
 
 pub fn vectors() -> Option<PathBuf> {

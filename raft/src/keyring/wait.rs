@@ -13,7 +13,7 @@ use crate::peer::wire::{self, Settling};
 use crate::proposals::authorization::{AWAITING_FLOOR, Admit, Release};
 use crate::types::{Member, Unavailable};
 use consigner_base::error::one_line;
-use consigner_rules::PublicKey;
+use consigner_rules::SignRequest;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -83,8 +83,8 @@ impl Cluster {
         Ok(settlement)
     }
 
-    /// Whether a signature of this key may be released now: the lease is alive, the key is still held, and the client
-    /// is still admitted.
+    /// Whether the signature of each request may be released now: the lease is alive, the key is still held, and the
+    /// client is still admitted.
     ///
     /// The order of the checks matters. With a live lease, this node has applied every deletion and policy change that
     /// may have been acknowledged. So a process that was frozen between signing and responding finds the key or the
@@ -94,16 +94,21 @@ impl Cluster {
     /// The lease is not alive at the deadline, or a restored cluster waits for its floor.
     pub async fn may_release(
         &self,
-        public_key: &PublicKey,
+        requests: &[&SignRequest],
         deadline: Duration,
         admit: Admit<'_>,
-    ) -> Result<Release, Unavailable> {
+    ) -> Result<Vec<Release>, Unavailable> {
         self.liveness.await_lease(Instant::now() + deadline).await?;
-        self.read(|state| match admit(state) {
-            _ if state.awaiting_floor() => Err(Unavailable::because(AWAITING_FLOOR)),
-            _ if !state.holds(public_key) => Ok(Release::KeyGone),
-            Ok(()) => Ok(Release::Yes),
-            Err(reason) => Ok(Release::Denied(reason)),
+        self.read(|state| {
+            if state.awaiting_floor() {
+                return Err(Unavailable::because(AWAITING_FLOOR));
+            }
+            let release = |request: &&SignRequest| match admit(state, request) {
+                _ if !state.holds(&request.public_key) => Release::KeyGone,
+                Ok(()) => Release::Yes,
+                Err(reason) => Release::Denied(reason),
+            };
+            Ok(requests.iter().map(release).collect())
         })
     }
 

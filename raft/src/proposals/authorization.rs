@@ -1,7 +1,7 @@
 //! The possible answers to a sign request.
 
-use crate::types::Logged;
-use consigner_rules::{Root, State, Unslashable, Verdict, Violation};
+use crate::types::{Logged, Unavailable};
+use consigner_rules::{Root, SignRequest, State, Unslashable, Verdict, Violation};
 
 /// What a follower does with a request that only the leader can order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub enum Routing {
 
 /// Checks that the applied state admits a request. Runs under the state lock: it must be short and must not take the
 /// lock again.
-pub type Admit<'a> = &'a (dyn Fn(&State) -> Result<(), String> + Send + Sync);
+pub type Admit<'a> = &'a (dyn Fn(&State, &SignRequest) -> Result<(), String> + Send + Sync);
 
 /// Why there is no permit.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -56,6 +56,18 @@ pub enum AuthorizeError {
         /// What is missing.
         reason: String,
     },
+}
+
+impl AuthorizeError {
+    pub(crate) fn unavailable(reason: &str) -> Self {
+        Self::Unavailable { reason: reason.to_owned() }
+    }
+}
+
+impl From<Unavailable> for AuthorizeError {
+    fn from(Unavailable { reason }: Unavailable) -> Self {
+        Self::Unavailable { reason }
+    }
 }
 
 /// The basis on which [`crate::Cluster::authorize`] mints a permit.

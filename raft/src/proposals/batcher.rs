@@ -1,7 +1,8 @@
 //! Gathers commands into log entries: all that is queued when a slot frees goes into one entry.
 //!
 //! openraft 0.9 neither groups writes nor limits them, and livelocks above the speed of the disk. So all commands pass
-//! here, and at most [`LINE`] entries wait for disks at once. Callers retry; the batcher does not.
+//! here, and at most [`LINE`] entries wait for disks at once. Callers retry; the batcher does not. Commands that are
+//! submitted together share an entry.
 
 use crate::consensus::raft_types::{Proposal, Raft, TypeConfig};
 use crate::consensus::state_machine::SharedState;
@@ -13,7 +14,7 @@ use crate::types::{Logged, OnFatal};
 use consigner_base::time::now_ms;
 use consigner_rules::command::COMMAND_BYTES_MAX;
 use consigner_rules::slashing::AgreedDuty;
-use consigner_rules::{Command, CommandBatch, Outcome, codec};
+use consigner_rules::{Command, CommandBatch, Outcome, SignBatch, SignIntent, codec};
 use openraft::raft::ClientWriteResult;
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -37,18 +38,62 @@ const OTHERS_WAITING_MAX: usize = 8_192;
 
 /// Most commands in one entry, so that one slow `apply` never blocks heartbeats.
 const BATCH_COMMANDS_MAX: usize = 1_024;
+const _: () = assert!(SignBatch::KEYS_MAX <= BATCH_COMMANDS_MAX);
 
 /// Encoded bytes of a batch besides its commands.
 const BATCH_OVERHEAD: usize = 256;
 
+/// Encoded bytes of an intent besides the client's name, at most.
+const INTENT_BYTES: usize = 176;
+
 /// How long one entry may take to be agreed before its outcome is called unknown.
 const AGREE_DEADLINE: Duration = Duration::from_secs(2);
 
+/// The outcomes of commands that were submitted together, in order.
+pub type Agreed = Result<Logged<Vec<Outcome>>, Failure>;
+
+/// Commands that are never parted.
 struct Job {
-    command: Command,
-    bytes: usize,
-    reply: oneshot::Sender<Result<Logged<Outcome>, Failure>>,
+    commands: Vec<Command>,
+    size: Size,
+    reply: oneshot::Sender<Agreed>,
     _waiting: OwnedSemaphorePermit,
+}
+
+/// The room that commands take in an entry.
+#[derive(Debug, Clone, Copy, Default)]
+pub struct Size {
+    commands: usize,
+    bytes: usize,
+}
+
+impl Size {
+    /// An upper bound: the fields of an intent are of fixed size but for the client's name.
+    pub const fn of_intent(intent: &SignIntent) -> Self {
+        Self { commands: 1, bytes: INTENT_BYTES + intent.peer.len() }
+    }
+
+    fn of(command: &Command) -> Self {
+        if let Command::Sign(intent) = command {
+            Self::of_intent(intent)
+        } else {
+            Self { commands: 1, bytes: codec::encode(command).len() }
+        }
+    }
+
+    pub const fn plus(self, other: Self) -> Self {
+        Self { commands: self.commands + other.commands, bytes: self.bytes + other.bytes }
+    }
+
+    /// Whether one entry holds as much.
+    pub const fn fits(self) -> bool {
+        self.commands <= BATCH_COMMANDS_MAX && self.bytes <= COMMAND_BYTES_MAX - BATCH_OVERHEAD
+    }
+}
+
+/// The longest client name, in bytes, with which so many intents fit one entry.
+pub fn name_bytes_max(intents: usize) -> usize {
+    ((COMMAND_BYTES_MAX - BATCH_OVERHEAD) / intents.max(1)).saturating_sub(INTENT_BYTES)
 }
 
 /// Queues commands for the log.
@@ -70,7 +115,7 @@ impl Batcher {
 
     /// A batcher, and the end at which its batches come out.
     pub fn new() -> (Self, Queue) {
-        // Unbounded in form only: every job holds one of `waiting`.
+        // Unbounded in form only: every command holds one of `waiting`.
         let (jobs, arrivals) = mpsc::unbounded_channel();
         let slots = Arc::new(Semaphore::new(SLOTS as usize));
         let line = Arc::new(Semaphore::new(LINE as usize));
@@ -79,32 +124,30 @@ impl Batcher {
         (Self { jobs, waiting, others: Arc::new(Semaphore::new(OTHERS_WAITING_MAX)), slots }, queue)
     }
 
-    /// Proposes one command and waits for its outcome.
+    /// Proposes commands in one entry and waits for their outcomes. The first decides how urgent they are.
     ///
     /// # Errors
-    /// [`Failure`]: nothing is known about the command's fate, except for `TooLarge`, `Overloaded` and `Stopping`,
-    /// which never reached the log.
-    pub async fn submit(&self, command: Command) -> Result<Logged<Outcome>, Failure> {
-        let reply = self.enqueue(command)?;
+    /// [`Failure`]: nothing is known about their fate, except for `TooLarge`, `Overloaded` and `Stopping`, which never
+    /// reached the log.
+    pub async fn submit(&self, commands: Vec<Command>) -> Agreed {
+        let reply = self.enqueue(commands)?;
         reply.await.unwrap_or(Err(Failure::Stopping))
     }
 
-    /// Like [`Batcher::submit`], but returns once the command is queued, so that several keep their order.
+    /// Like [`Batcher::submit`], but returns once the commands are queued, so that several calls keep their order.
     ///
     /// # Errors
     /// `TooLarge`, `Overloaded` or `Stopping`.
-    pub fn enqueue(&self, command: Command) -> Result<oneshot::Receiver<Result<Logged<Outcome>, Failure>>, Failure> {
-        let bytes = encoded_bytes(&command);
-        if bytes > COMMAND_BYTES_MAX - BATCH_OVERHEAD {
-            return Err(Failure::TooLarge);
-        }
-        let line = if matches!(command, Command::Sign(_)) { &self.waiting } else { &self.others };
-        let waiting = Arc::clone(line).try_acquire_owned().map_err(|error| match error {
+    pub fn enqueue(&self, commands: Vec<Command>) -> Result<oneshot::Receiver<Agreed>, Failure> {
+        let size = commands.iter().map(Size::of).fold(Size::default(), Size::plus);
+        let count = u32::try_from(commands.len()).ok().filter(|_| size.fits()).ok_or(Failure::TooLarge)?;
+        let line = if matches!(commands.first(), Some(Command::Sign(_))) { &self.waiting } else { &self.others };
+        let waiting = Arc::clone(line).try_acquire_many_owned(count).map_err(|error| match error {
             TryAcquireError::NoPermits => Failure::Overloaded,
             TryAcquireError::Closed => Failure::Stopping,
         })?;
         let (reply, replied) = oneshot::channel();
-        self.jobs.send(Job { command, bytes, reply, _waiting: waiting }).map_err(|_| Failure::Stopping)?;
+        self.jobs.send(Job { commands, size, reply, _waiting: waiting }).map_err(|_| Failure::Stopping)?;
         Ok(replied)
     }
 
@@ -123,11 +166,6 @@ impl Batcher {
         }
         self.slots.close();
     }
-}
-
-/// An upper bound for intents, whose fields are of fixed size but for the client's name; exact for the rest.
-fn encoded_bytes(command: &Command) -> usize {
-    if let Command::Sign(intent) = command { 192 + intent.peer.len() } else { codec::encode(command).len() }
 }
 
 /// The commands of one entry.
@@ -162,7 +200,12 @@ impl Queue {
             }
             let jobs = self.lanes.take();
             if !jobs.is_empty() {
-                let (commands, replies) = jobs.into_iter().map(|job| (job.command, job.reply)).unzip();
+                let mut commands = Vec::with_capacity(jobs.iter().map(|job| job.size.commands).sum());
+                let mut replies = Vec::with_capacity(jobs.len());
+                for job in jobs {
+                    commands.extend(job.commands);
+                    replies.push((job.size.commands, job.reply));
+                }
                 return Some(Batch { commands, replies, place, slot });
             }
         }
@@ -237,10 +280,7 @@ impl Worker {
 
 /// Waits for openraft's answer, but not for ever: openraft 0.9 never answers a write whose leader was deposed and
 /// caught up by snapshot, so a change of term or leader frees the slot with an unknown outcome.
-async fn agree(
-    raft: &Raft,
-    written: oneshot::Receiver<ClientWriteResult<TypeConfig>>,
-) -> Result<Logged<Vec<Outcome>>, Failure> {
+async fn agree(raft: &Raft, written: oneshot::Receiver<ClientWriteResult<TypeConfig>>) -> Agreed {
     let mut server = raft.server_metrics();
     let (leader_id, id) = {
         let now = server.borrow_and_update();
@@ -263,21 +303,23 @@ async fn agree(
     }
 }
 
-/// The reply channels of an entry's commands, in order.
-pub type Replies = Vec<oneshot::Sender<Result<Logged<Outcome>, Failure>>>;
+/// The reply channels of an entry, in order, each with the number of its commands.
+pub type Replies = Vec<(usize, oneshot::Sender<Agreed>)>;
 
 /// Hands out the outcomes of an agreed entry.
 pub fn answer_each(replies: Replies, outcomes: Logged<Vec<Outcome>>) {
     let Logged { index, answer: outcomes } = outcomes;
-    let mut outcomes = outcomes.into_iter().map(|answer| Logged { index, answer });
-    for reply in replies {
+    let mut outcomes = outcomes.into_iter();
+    for (count, reply) in replies {
+        let answer: Vec<Outcome> = outcomes.by_ref().take(count).collect();
+        let agreed = if answer.len() == count { Ok(Logged { index, answer }) } else { Err(Failure::Unknown) };
         // A send fails only when nobody waits any more; the record stands, and a retry finds it.
-        drop(reply.send(outcomes.next().ok_or(Failure::Unknown)));
+        drop(reply.send(agreed));
     }
 }
 
 fn answer_all(replies: Replies, failure: &Failure) {
-    for reply in replies {
+    for (_, reply) in replies {
         drop(reply.send(Err(failure.clone())));
     }
 }
@@ -292,7 +334,7 @@ struct Lanes {
 
 impl Lanes {
     fn push(&mut self, job: Job) {
-        let duty = if let Command::Sign(intent) = &job.command { Some(intent.duty) } else { None };
+        let duty = if let Some(Command::Sign(intent)) = job.commands.first() { Some(intent.duty) } else { None };
         let lane = match duty {
             Some(AgreedDuty::Block { .. }) => &mut self.blocks,
             Some(AgreedDuty::Attestation { .. }) => &mut self.attestations,
@@ -308,17 +350,17 @@ impl Lanes {
     /// Takes one batch, within its limits, leaving out jobs that nobody waits for any more.
     fn take(&mut self) -> Vec<Job> {
         let mut taken = Vec::new();
-        let mut bytes = BATCH_OVERHEAD;
+        let mut size = Size::default();
         for lane in [&mut self.blocks, &mut self.attestations, &mut self.others] {
             while let Some(job) = lane.front() {
                 if job.reply.is_closed() {
                     lane.pop_front();
                     continue;
                 }
-                if taken.len() == BATCH_COMMANDS_MAX || bytes + job.bytes > COMMAND_BYTES_MAX {
+                size = size.plus(job.size);
+                if !size.fits() {
                     return taken;
                 }
-                bytes += job.bytes;
                 taken.extend(lane.pop_front());
             }
         }

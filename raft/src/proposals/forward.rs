@@ -1,16 +1,18 @@
 //! Sends a follower's intents to the leader, in batches.
 //!
-//! The leader only orders them: this node computed the signing root, and this node signs.
+//! The leader only orders them: this node computed the signing root, and this node signs. A call never holds more than
+//! one entry does, and intents that are asked together share a call, so the leader need not part them.
 
 use crate::peer::latency::{Work, turn};
 use crate::peer::link::Links;
 use crate::peer::wire::{self, Failure};
+use crate::proposals::batcher::Size;
 use crate::proposals::trace::{self, TRACED_MAX};
 use crate::tasks::supervise;
-use crate::types::{Logged, Member, OnFatal};
+use crate::types::{Member, OnFatal};
 use consigner_base::error::one_line;
 use consigner_base::trace::{Context, Kind, Span};
-use consigner_rules::{SignIntent, Verdict};
+use consigner_rules::SignIntent;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -26,16 +28,14 @@ const CALLS: usize = 32;
 /// Intents waiting at once; beyond, requests are shed.
 const WAITING_MAX: usize = 16_384;
 
-/// Most intents in one call; far below [`wire::BODY_BYTES_MAX`].
-const INTENTS_MAX: usize = 1_024;
-
 struct Job {
     leader: u64,
     member: Member,
-    intent: SignIntent,
+    intents: Vec<SignIntent>,
+    size: Size,
     context: Option<Context>,
     deadline: Duration,
-    reply: oneshot::Sender<Result<Logged<Verdict>, Failure>>,
+    reply: oneshot::Sender<Result<wire::Authorized, Failure>>,
     _waiting: OwnedSemaphorePermit,
 }
 
@@ -48,30 +48,32 @@ pub struct Forwarder {
 impl Forwarder {
     /// Starts the forwarder.
     pub fn start(links: Arc<Links>, on_fatal: &OnFatal) -> Self {
-        // Unbounded in form only: every job holds one of `waiting`.
+        // Unbounded in form only: every intent holds one of `waiting`.
         let (jobs, queue) = mpsc::unbounded_channel();
         supervise("forwarder", on_fatal, run(links, queue));
         Self { jobs, waiting: Arc::new(Semaphore::new(WAITING_MAX)) }
     }
 
-    /// Asks the leader for a verdict; gives up on this try after `deadline`.
+    /// Asks the leader for a verdict on each intent; gives up on this try after `deadline`.
     ///
     /// # Errors
-    /// [`Failure`]; the outcome is unknown, the same intent may be sent again.
+    /// [`Failure`]; the outcome is unknown, the same intents may be sent again.
     pub async fn ask(
         &self,
         (leader, member): (u64, Member),
-        intent: SignIntent,
+        intents: Vec<SignIntent>,
         deadline: Duration,
-    ) -> Result<Logged<Verdict>, Failure> {
-        let waiting = Arc::clone(&self.waiting).try_acquire_owned().map_err(|_| Failure::Overloaded)?;
+    ) -> Result<wire::Authorized, Failure> {
+        let size = intents.iter().map(Size::of_intent).fold(Size::default(), Size::plus);
+        let count = u32::try_from(intents.len()).ok().filter(|_| size.fits()).ok_or(Failure::TooLarge)?;
+        let waiting = Arc::clone(&self.waiting).try_acquire_many_owned(count).map_err(|_| Failure::Overloaded)?;
         let (reply, replied) = oneshot::channel();
         let mut span = Span::child("forward", Kind::Client);
         span.annotate(|record| record.text("consigner.leader", member.name.clone()));
-        let job = Job { leader, member, intent, context: span.context(), deadline, reply, _waiting: waiting };
+        let job = Job { leader, member, intents, size, context: span.context(), deadline, reply, _waiting: waiting };
         self.jobs.send(job).map_err(|_| Failure::Stopping)?;
         let answer = replied.await.unwrap_or(Err(Failure::Stopping));
-        span.end(|record| trace::describe(record, &answer));
+        span.end(|record| trace::tried(record, &answer));
         answer
     }
 }
@@ -88,11 +90,13 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
         let Ok(call) = Arc::clone(&calls).acquire_owned().await else { return };
         let Ok(place) = Arc::clone(&line).acquire_owned().await else { return };
         let mut traced = usize::from(first.context.is_some());
+        let mut size = first.size;
         let mut jobs = vec![first];
-        while jobs.len() < INTENTS_MAX && traced < TRACED_MAX {
+        while traced < TRACED_MAX {
             let Ok(job) = queue.try_recv() else { break };
             let same = jobs.first().is_some_and(|first| first.leader == job.leader && first.member == job.member);
-            if same {
+            size = size.plus(job.size);
+            if same && size.fits() {
                 traced += usize::from(job.context.is_some());
                 jobs.push(job);
             } else {
@@ -123,9 +127,11 @@ async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
     let leader = first.leader;
     let member = first.member.clone();
     let deadline = jobs.iter().map(|job| job.deadline).max().unwrap_or_default();
-    let intents: wire::Authorize = jobs.iter().map(|job| job.intent.clone()).collect();
+    let intents: wire::Authorize = jobs.iter().flat_map(|job| job.intents.iter().cloned()).collect();
     metrics::histogram!("consigner_forward_intents").record(f64::from(u32::try_from(intents.len()).unwrap_or(0)));
-    let traces = trace::header(jobs.iter().map(|job| job.context));
+    // The first intent of a job stands for all.
+    let contexts = jobs.iter().flat_map(|job| (0..job.intents.len()).map(|place| job.context.filter(|_| place == 0)));
+    let traces = trace::header(contexts);
     let called: Result<(wire::Authorized, _), _> = {
         let call = links.call_with(traces, links.next_number(), (leader, &member), wire::AUTHORIZE, &intents, deadline);
         let abandoned = futures::future::join_all(jobs.iter_mut().map(|job| job.reply.closed()));
@@ -135,15 +141,14 @@ async fn send(links: &Arc<Links>, mut jobs: Vec<Job>) {
             _ = abandoned => return,
         }
     };
-    let mut answers = match called {
-        Ok((answers, _server)) => answers.into_iter(),
-        Err(error) => {
-            let failure = Failure::Unreachable(one_line(&error));
-            vec![Err(failure); jobs.len()].into_iter()
-        }
-    };
+    let mut answers =
+        called.map(|(answers, _server)| answers.into_iter()).map_err(|error| Failure::Unreachable(one_line(&error)));
     for job in jobs {
+        let answer = match &mut answers {
+            Ok(answers) => Ok(job.intents.iter().map(|_| answers.next().unwrap_or(Err(Failure::Unknown))).collect()),
+            Err(failure) => Err(failure.clone()),
+        };
         // A send fails only when nobody waits any more.
-        drop(job.reply.send(answers.next().unwrap_or(Err(Failure::Unknown))));
+        drop(job.reply.send(answer));
     }
 }

@@ -5,8 +5,10 @@ pub mod authorize;
 mod barrier;
 pub mod batcher;
 pub mod forward;
+pub mod order;
 pub mod propose;
 pub mod rules_version;
+mod screen;
 pub mod single_flight;
 pub mod trace;
 

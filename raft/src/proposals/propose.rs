@@ -207,13 +207,17 @@ impl Cluster {
             return vec![Err(Failure::Unreachable(reason.to_owned()))];
         }
         let handed = clock::Instant::now();
-        let waiting: Vec<_> = commands.into_iter().map(|command| self.proposals.batcher.enqueue(command)).collect();
+        let waiting: Vec<_> =
+            commands.into_iter().map(|command| self.proposals.batcher.enqueue(vec![command])).collect();
         let mut proposed = Vec::with_capacity(waiting.len());
         for reply in waiting {
-            proposed.push(match reply {
+            let agreed = match reply {
                 Ok(reply) => reply.await.unwrap_or(Err(Failure::Stopping)),
                 Err(failure) => Err(failure),
-            });
+            };
+            proposed.push(agreed.and_then(|Logged { index, mut answer }| {
+                answer.pop().map(|answer| Logged { index, answer }).ok_or(Failure::Unknown)
+            }));
         }
         if proposed.iter().any(Result::is_ok) {
             self.liveness.elections.quorum_acked(handed);

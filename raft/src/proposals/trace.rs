@@ -1,6 +1,6 @@
 //! The traces of intents. Their contexts travel in [`HEADER_TRACES`], beside the intents, so none can reach the log.
 
-use crate::peer::wire::{Failure, HEADER_TRACES};
+use crate::peer::wire::{Authorized, Failure, HEADER_TRACES};
 use crate::types::Logged;
 use consigner_base::trace::{self, Context, Record};
 use consigner_rules::{Ruling, Verdict};
@@ -40,6 +40,14 @@ pub fn describe(record: &mut Record, answer: &Result<Logged<Verdict>, Failure>) 
             record.number("consigner.log_index", logged.index);
             record.text("consigner.verdict", name(&logged.answer.ruling));
         }
+        Err(failure) => record.fail(failure),
+    }
+}
+
+/// Notes what became of intents that were sent together. The first stands for all.
+pub fn tried(record: &mut Record, answers: &Result<Authorized, Failure>) {
+    match answers {
+        Ok(answers) => answers.iter().take(1).for_each(|first| describe(record, first)),
         Err(failure) => record.fail(failure),
     }
 }

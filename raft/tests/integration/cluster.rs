@@ -157,7 +157,11 @@ fn api_url_of(id: u64) -> String {
 }
 
 async fn ask_for_the_leader(cluster: &Cluster, target: u64) -> Result<(), AuthorizeError> {
-    cluster.authorize(&attestation(1, target, 1), "client", Routing::Redirect, &|_| Ok(())).await.map(drop)
+    cluster
+        .authorize(&[attestation(1, target, 1)], "client", Routing::Redirect, &|_, _| Ok(()))
+        .await
+        .remove(0)
+        .map(drop)
 }
 
 /// The leader, and a follower that redirected to it just now. One that does not vouch for the leader at the moment asks it

@@ -44,7 +44,11 @@ async fn a_key_deleted_through_a_follower_is_unknown_to_every_node() {
     lab.all_settled(1, &[1, 2, 3]).await;
     for id in 1..=3 {
         assert!(lab.mirror(id).holds(&KEY), "node {id}");
-        assert_eq!(lab.cluster(id).may_release(&KEY, DEADLINE, &|_| Ok(())).await.unwrap(), Release::Yes, "node {id}");
+        assert_eq!(
+            lab.cluster(id).may_release(&[&randao()], DEADLINE, &|_, _| Ok(())).await.unwrap(),
+            [Release::Yes],
+            "node {id}"
+        );
     }
     let follower = lab.follower().await;
     delete(&lab, follower, KEY).await;
@@ -58,8 +62,8 @@ async fn a_key_deleted_through_a_follower_is_unknown_to_every_node() {
         assert!(!lab.mirror(id).holds(&KEY), "node {id}");
         assert_eq!(sign(lab.cluster(id), &randao()).await, unknown(KEY), "node {id}");
         assert_eq!(
-            lab.cluster(id).may_release(&KEY, DEADLINE, &|_| Ok(())).await.unwrap(),
-            Release::KeyGone,
+            lab.cluster(id).may_release(&[&randao()], DEADLINE, &|_, _| Ok(())).await.unwrap(),
+            [Release::KeyGone],
             "node {id}"
         );
         assert_eq!(
@@ -311,13 +315,13 @@ async fn nothing_leaves_a_node_that_is_cut_off_once_its_lease_has_run_out() {
     let mut lab = Lab::up(3, 1_000).await;
     let alone = lab.follower().await;
     lab.cluster(alone).barrier(DEADLINE).await.unwrap();
-    assert_eq!(lab.cluster(alone).may_release(&KEY, DEADLINE, &|_| Ok(())).await.unwrap(), Release::Yes);
+    assert_eq!(lab.cluster(alone).may_release(&[&randao()], DEADLINE, &|_, _| Ok(())).await.unwrap(), [Release::Yes]);
     for id in (1..=3).filter(|id| *id != alone) {
         lab.stop(id).await;
     }
     support::until("the lease to run out", || lab.cluster(alone).ready().is_err()).await;
     assert!(lab.cluster(alone).read(|state| state.validator(&KEY).is_some()), "it still holds the key");
-    let asked = lab.cluster(alone).may_release(&KEY, Duration::from_millis(50), &|_| Ok(())).await;
+    let asked = lab.cluster(alone).may_release(&[&randao()], Duration::from_millis(50), &|_, _| Ok(())).await;
     assert!(asked.is_err(), "{asked:?}");
     assert!(lab.cluster(alone).settle_strictly(Duration::from_millis(50)).await.is_err(), "no quorum, no barrier");
 }

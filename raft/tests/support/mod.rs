@@ -446,7 +446,8 @@ pub async fn sign(cluster: &Cluster, request: &SignRequest) -> Result<Root, Auth
 
 /// One attempt to sign; returns the permit's root.
 pub async fn try_sign(cluster: &Cluster, request: &SignRequest) -> Result<Root, AuthorizeError> {
-    let permit = cluster.authorize(request, "client", Routing::Forward, &|_| Ok(())).await?;
+    let permit =
+        cluster.authorize(std::slice::from_ref(request), "client", Routing::Forward, &|_, _| Ok(())).await.remove(0)?;
     assert_eq!(permit.public_key(), &request.public_key);
     Ok(*permit.signing_root())
 }

@@ -154,6 +154,20 @@ async fn signatures_at_a_follower(cluster: &Cluster, follower: &NodeEntry, colle
     }
 }
 
+/// A batch is one trace, which tells of the key that was not signed.
+async fn batch_at_a_follower(cluster: &Cluster, follower: &NodeEntry, collector: &Collector) {
+    let keys = [cluster.keys[1], cluster.keys[2], PublicKey([1; 48])];
+    let message: serde_json::Value = serde_json::from_slice(&attestation(&mainnet(), keys[0], 1, 1).body).unwrap();
+    let body = serde_json::json!({"identifiers": keys, "signing_request": message}).to_string();
+    let headers = [("traceparent".parse().unwrap(), traceparent(100).parse().unwrap())];
+    let client = cluster.signer.only(&follower.api_url);
+    client.call(Method::POST, "/api/v1/eth2/sign", &headers, body.into(), START).await.unwrap();
+    let request = collector.find("the span of the batch", |seen| seen.span.name == "POST /api/v1/eth2/sign").await;
+    let told = ["consigner.keys", "consigner.keys_signed", "consigner.outcome"].map(|name| request.get(name));
+    assert_eq!(told, ["3", "2", "unknown_key"]);
+    forwarded_record(collector, &request).await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_request_is_one_trace_across_follower_leader_and_signing_thread() {
     let collector = Collector::start(None).await;
@@ -163,6 +177,7 @@ async fn a_request_is_one_trace_across_follower_leader_and_signing_thread() {
     let leader = faults::leader(&deployment(cluster.dir.path()).admin().unwrap()).await.unwrap();
     let follower = cluster.nodes.iter().find(|node| node.id != leader).unwrap();
     signatures_at_a_follower(&cluster, follower, &collector).await;
+    batch_at_a_follower(&cluster, follower, &collector).await;
     let chain = mainnet();
     let key = cluster.keys[0];
     let ask = async |trace_id, duty: Duty| {

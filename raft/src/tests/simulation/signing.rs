@@ -5,9 +5,9 @@ use super::log::commands;
 use super::node::{Event, Node, Output};
 use crate::clock::Instant;
 use crate::peer::latency::turn;
-use crate::peer::wire::{Failure, Pong};
-use crate::proposals::authorize::order;
-use crate::proposals::batcher::{Batch, Batcher, Queue, Replies, answer_each};
+use crate::peer::wire::Pong;
+use crate::proposals::batcher::{Agreed, Batch, Batcher, Queue, Replies, answer_each};
+use crate::proposals::order::order;
 use crate::types::Logged;
 use consigner_rules::{Command, Outcome, Ruling, SignIntent, Verdict};
 use futures::FutureExt;
@@ -17,7 +17,7 @@ use tokio::sync::OwnedSemaphorePermit;
 
 /// An intent that waits for its verdict.
 struct Order {
-    outcome: LocalBoxFuture<'static, Result<Logged<Outcome>, Failure>>,
+    outcome: LocalBoxFuture<'static, Agreed>,
     forwarded: Option<Rc<Call>>,
 }
 
@@ -55,7 +55,7 @@ impl Node {
     pub fn request(&mut self, intent: Box<SignIntent>, forwarded: Option<Rc<Call>>) {
         if self.leads && !self.driver.lacks_quorum() {
             let (batcher, lease, me) = (Rc::clone(&self.signing.batcher), Rc::clone(&self.lease), self.id);
-            let outcome = async move { order(&batcher, &lease, me, *intent).await }.boxed_local();
+            let outcome = async move { order(&batcher, &lease, me, vec![*intent]).await }.boxed_local();
             self.poll(Order { outcome, forwarded });
             self.propose();
         } else if let Some(leader) = self.disk.leader().filter(|_| !self.leads && forwarded.is_none()) {
@@ -65,7 +65,7 @@ impl Node {
 
     fn poll(&mut self, mut order: Order) {
         let Some(outcome) = order.outcome.as_mut().now_or_never() else { return self.signing.orders.push(order) };
-        let Ok(Logged { answer: Outcome::Judged(verdict), .. }) = outcome else { return };
+        let Ok(Some(Outcome::Judged(verdict))) = outcome.map(|mut agreed| agreed.answer.pop()) else { return };
         let verdict = Box::new(verdict);
         match order.forwarded {
             Some(call) => self.reply(call, Reply::Verdict(verdict)),

@@ -1,0 +1,79 @@
+//! `POST /api/v1/eth2/sign`: one message for many keys, as pull request 29 of the remote-signing API proposes.
+//!
+//! Each key is answered, limited, counted and audited like a request of its own. The answer is JSON, whatever `Accept`
+//! says: there is no other form.
+
+use super::attempt::{SignAttempt, not_admitted};
+use super::steps::{self, Signed};
+use super::trace;
+use crate::admission::Client;
+use crate::admission::path::OriginalTarget;
+use crate::app::ListenerState;
+use crate::error::ApiError;
+use crate::follow;
+use crate::json::Json;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse as _, Response};
+use consigner_base::trace::annotate;
+use consigner_rules::{SignBatch, Signature};
+use serde::Serialize;
+use std::sync::Arc;
+
+/// The result for one key. The proposal allows no other field.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum KeyResult {
+    Signed { identifier: String, signature: Signature },
+    NotSigned { identifier: String, error: KeyError },
+}
+
+#[derive(Serialize)]
+struct KeyError {
+    /// The status that a request for this key alone gets.
+    code: u16,
+    message: String,
+}
+
+pub(crate) async fn post(
+    State(shared): State<Arc<ListenerState>>,
+    client: Result<Client, ApiError>,
+    request: Request,
+) -> Result<Response, ApiError> {
+    let client = client.inspect_err(|error| not_admitted(&shared, error))?;
+    let routing = follow::routing(shared.app.follower_requests, request.headers());
+    let target = request.extensions().get::<OriginalTarget>().cloned();
+    let mut attempt = SignAttempt::begin(&client, None);
+    let batch = steps::read(&shared, request, SignBatch::parse).await;
+    let counted = batch.and_then(|batch| Ok((client.count_calls(batch.requests.len().saturating_sub(1))?, batch)));
+    let (too_many, SignBatch { identifiers, requests }) = counted.inspect_err(|error| attempt.answered(Some(error)))?;
+    let mut attempts = attempt.one_for_each(&requests);
+    let (within_rate, _) = requests.split_at(requests.len() - too_many.len());
+    let mut results = steps::sign(within_rate, &client, routing, &mut attempts).await;
+    results.extend(too_many.into_iter().map(Err));
+    if let Some(redirect) = results.iter().position(|result| matches!(result, Err(ApiError::NotLeader { .. }))) {
+        // The leader answers and counts every key.
+        let redirect = results.swap_remove(redirect).err().unwrap_or(ApiError::Internal);
+        attempts.iter_mut().for_each(|attempt| attempt.answered(Some(&redirect)));
+        return Err(redirect.for_request(target));
+    }
+    attempts.iter_mut().zip(&results).for_each(|(attempt, result)| attempt.answered(result.as_ref().err()));
+    annotate(|record| trace::batch_answered(record, &results));
+    answer(identifiers, results)
+}
+
+fn answer(identifiers: Vec<String>, mut results: Vec<Signed>) -> Result<Response, ApiError> {
+    // A node that can serve no key says so in the status, since balancers and the sidecar read nothing else.
+    if results.iter().all(|result| matches!(result, Err(ApiError::Unavailable(_))))
+        && let Some(Err(unavailable)) = results.drain(..).next()
+    {
+        return Err(unavailable);
+    }
+    let result = |(identifier, signed): (String, Signed)| match signed {
+        Ok(signature) => KeyResult::Signed { identifier, signature },
+        Err(error) => {
+            let error = KeyError { code: error.status().as_u16(), message: error.to_string() };
+            KeyResult::NotSigned { identifier, error }
+        }
+    };
+    Ok(Json(identifiers.into_iter().zip(results).map(result).collect::<Vec<_>>()).into_response())
+}
