@@ -18,7 +18,7 @@ use consigner_rules::primitives::ClusterId;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{Change, PublicKey, Root, codec};
 use consigner_storage::outbox::SpillLimits;
-use consigner_storage::{Outbox, StateStore, StateWrite, verify_segments};
+use consigner_storage::{Outbox, StateStore, verify_segments};
 
 /// Requests that arrive together share an entry.
 const PER_ENTRY: u64 = 8;
@@ -51,7 +51,7 @@ fn main() {
             index += 1;
             let changes: Vec<Change> = keys.iter().map(|key| signed(*key, epoch, &mut state)).collect();
             let row = codec::encode(&(1_800_000_000_000 + epoch * 384_000 + index % 4000, changes));
-            store.commit(StateWrite { outbox: Some((index, row)), ..StateWrite::default() }).expect("committed");
+            store.outbox_put(index, &row).expect("committed");
         }
     }
     let (attestations, in_store) = ((validators * epochs) as f64, store.outbox_bytes() as f64);

@@ -45,4 +45,4 @@ pub use outbox::{Outbox, OutboxError};
 pub use segments::{SegmentError, SegmentFault, SegmentReader, SegmentsReport, verify_segments};
 pub use snapshot::{SnapshotInfo, SnapshotStore};
 pub use start::{StartFacts, check_start};
-pub use state::{Loaded, Opened, StateError, StateStore, StateWrite};
+pub use state::{Loaded, Opened, StateError, StateStore};

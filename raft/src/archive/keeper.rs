@@ -254,7 +254,7 @@ mod tests {
     use super::*;
     use consigner_rules::primitives::ClusterId;
     use consigner_rules::{Change, Root, codec};
-    use consigner_storage::{StateStore, StateWrite};
+    use consigner_storage::StateStore;
     use std::sync::Arc;
 
     fn cursor(index: u64) -> Option<ArchiveCursor> {
@@ -290,8 +290,7 @@ mod tests {
         let store = Arc::new(StateStore::open(&dir.join("state")).unwrap().0);
         store.outbox_begins(0).unwrap();
         for index in 1..=40 {
-            let outbox = Some((index, codec::encode(&(index * HOUR_MS, Vec::<Change>::new()))));
-            store.commit(StateWrite { outbox, meta: vec![1], ..StateWrite::default() }).unwrap();
+            store.outbox_put(index, &codec::encode(&(index * HOUR_MS, Vec::<Change>::new()))).unwrap();
         }
         let outbox = Outbox::open(Arc::clone(&store), &dir.join("archive"), ClusterId([7; 16])).unwrap();
         for upto in [10, 20, 30] {
@@ -361,8 +360,7 @@ mod tests {
         let (store, _) = StateStore::open(&dir.path().join("state")).unwrap();
         store.outbox_begins(0).unwrap();
         for index in 1..=3 {
-            let outbox = Some((index, codec::encode(&(index, Vec::<Change>::new()))));
-            store.commit(StateWrite { outbox, meta: vec![1], ..StateWrite::default() }).unwrap();
+            store.outbox_put(index, &codec::encode(&(index, Vec::<Change>::new()))).unwrap();
         }
         let archive = dir.path().join("archive");
         let outbox = Outbox::open(Arc::new(store), &archive, ClusterId([7; 16])).unwrap();

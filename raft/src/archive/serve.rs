@@ -82,7 +82,7 @@ mod tests {
     use super::*;
     use consigner_rules::primitives::ClusterId;
     use consigner_rules::{Change, codec};
-    use consigner_storage::{StateStore, StateWrite};
+    use consigner_storage::StateStore;
 
     fn content(index: u64) -> Vec<u8> {
         codec::encode(&(index, Vec::<Change>::new()))
@@ -93,8 +93,7 @@ mod tests {
         let (store, _) = StateStore::open(&dir.join("state")).unwrap();
         store.outbox_begins(10).unwrap();
         let write = |index| {
-            let outbox = Some((index, content(index)));
-            store.commit(StateWrite { outbox, meta: vec![1], ..StateWrite::default() }).unwrap();
+            store.outbox_put(index, &content(index)).unwrap();
         };
         (6..=10).map(|half| 2 * half).for_each(write);
         store.outbox_misses(20, 40).unwrap();

@@ -1,4 +1,4 @@
-//! The state machine: applies committed entries to [`State`], persists what changed, builds and installs snapshots.
+//! The state machine: applies committed entries to [`State`], writes their outbox rows, builds and installs snapshots.
 //!
 //! The verdict on a slashable message is reached in [`State::apply`], from the verified state in memory, never from the
 //! store. Nothing here may make two nodes apply an entry differently.
@@ -10,12 +10,13 @@ use crate::consensus::raft_types::{
 };
 use crate::keyring::updates::{self, KeyringUpdate, OnKeys};
 use crate::types::{OnFatal, OnPolicy};
+use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_rules::command::Checkpoint;
 use consigner_rules::state::{TooNew, TouchedKeys};
 use consigner_rules::{Change, State, codec};
 use consigner_storage::snapshot_body;
-use consigner_storage::state::{StateStore, StateWrite};
+use consigner_storage::state::StateStore;
 use consigner_storage::{LogPosition, SnapshotStore};
 use openraft::storage::RaftStateMachine;
 use openraft::{AnyError, EntryPayload, OptionalSend, RaftSnapshotBuilder, StorageIOError};
@@ -100,6 +101,17 @@ impl SharedState {
         self.index.subscribe()
     }
 
+    /// Copies the state into the store, for the start after a clean stop. Nothing may be applied any more.
+    pub fn save(&self, store: &StateStore) -> Result<(), Error> {
+        let AppliedState { state, applied_meta, .. } = &*self.lock_read();
+        if self.applied.is_poisoned() || *self.index.borrow() != applied_meta.applied.as_ref().map(raft_types::position)
+        {
+            bail!("the last entry or snapshot was applied in part");
+        }
+        let records = state.records().map(|record| (record.key, record.value));
+        Ok(store.replace_all(records, codec::encode(applied_meta), state.digest().0)?)
+    }
+
     // A panic while the lock is held is a bug in `apply`; the process stops with it (panic hook of the node), so a
     // poisoned lock is never served from for longer than that takes.
     fn lock_read(&self) -> std::sync::RwLockReadGuard<'_, AppliedState> {
@@ -113,7 +125,7 @@ impl SharedState {
 
 /// The dependencies of the state machine, other than the state.
 pub struct MachineParts {
-    /// Where records are kept.
+    /// Where outbox rows are kept.
     pub store: Arc<StateStore>,
     /// Where snapshots are kept.
     pub snapshots: Arc<SnapshotStore>,
@@ -207,15 +219,17 @@ impl StateMachine {
             }
             step
         };
-        let Step { answer, write, changes, .. } = applied.map_err(|unfit| {
+        let Step { answer, row, changes, .. } = applied.map_err(|unfit| {
             self.fatal(&format!("entry {} is not applied", entry.log_id), &unfit);
             StorageIOError::apply(entry.log_id, &unfit)
         })?;
         // Without the lock: readers must not wait for the disk. The index is published only after this.
-        self.parts.store.commit(write).map_err(|error| {
-            self.fatal("the state store failed", &error);
-            StorageIOError::apply(entry.log_id, &error)
-        })?;
+        if let Some(row) = row {
+            self.parts.store.outbox_put(entry.log_id.index, &row).map_err(|error| {
+                self.fatal("the state store failed", &error);
+                StorageIOError::apply(entry.log_id, &error)
+            })?;
+        }
         crate::status::telemetry::changes(&changes);
         self.shared.index.send_replace(Some(raft_types::position(&entry.log_id)));
         Ok(answer)
@@ -224,8 +238,7 @@ impl StateMachine {
     /// Replaces everything by a snapshot's content: durable first, then visible, keys first, index last.
     fn install(&self, meta: &SnapshotMeta, body: &[u8]) -> Result<(), Error> {
         let records = snapshot_body::decode(body).context("the snapshot cannot be decoded")?;
-        let state = State::from_records(records.iter().map(|(key, value)| (key, value)))
-            .context("the snapshot holds a record that cannot be read")?;
+        let state = State::from_records(records).context("the snapshot holds a record that cannot be read")?;
         let applied_meta = AppliedMeta { applied: meta.last_log_id, membership: meta.last_membership.clone() };
         let position = meta.last_log_id.as_ref().map(raft_types::position);
         // The entries that the snapshot replaces leave no outbox rows on this node.
@@ -235,7 +248,6 @@ impl StateMachine {
         let writing = self.parts.lock_writing();
         self.parts.snapshots.write(position, &codec::encode(meta), body).context(UNWRITABLE)?;
         drop(writing);
-        self.parts.store.replace_all(records, codec::encode(&applied_meta), state.digest().0).context(STORE_FAILED)?;
         (self.parts.on_keys)(KeyringUpdate::Replaced(&state));
         (self.parts.on_policy)(&state);
         {
@@ -271,7 +283,8 @@ pub enum ApplyError {
 #[derive(Default)]
 struct Step {
     answer: Outcomes,
-    write: StateWrite,
+    /// For the outbox, if anything changed.
+    row: Option<Vec<u8>>,
     changes: Vec<Change>,
     touched: TouchedKeys,
     admission_changed: bool,
@@ -297,10 +310,8 @@ impl AppliedState {
                 }
                 State::knows(&proposal.0)?;
                 let applied = self.state.apply(&proposal.0);
-                step.write.puts = applied.records.into_iter().map(|record| (record.key, record.value)).collect();
                 if !applied.changes.is_empty() {
-                    let row = codec::encode(&(proposal.0.proposed_at_ms, &applied.changes));
-                    step.write.outbox = Some((entry.log_id.index, row));
+                    step.row = Some(codec::encode(&(proposal.0.proposed_at_ms, &applied.changes)));
                 }
                 step.changes = applied.changes;
                 step.touched = applied.touched;
@@ -309,8 +320,6 @@ impl AppliedState {
             }
         }
         self.applied_meta.applied = Some(entry.log_id);
-        step.write.meta = codec::encode(&self.applied_meta);
-        step.write.digest = self.state.digest().0;
         self.digests.push(entry.log_id.index, self.state.digest());
         Ok(step)
     }

@@ -11,7 +11,6 @@ use consigner_rules::primitives::ClusterId;
 use consigner_rules::state::CorruptRecord;
 use consigner_rules::{Command, CommandBatch, RULES_VERSION, Root, State, codec};
 use consigner_storage::log::{Wal, WalOptions};
-use consigner_storage::state::StateWrite;
 use consigner_storage::{LogPosition, RealDisk, SnapshotStore, StateStore};
 use openraft::storage::{RaftLogReader as _, RaftStateMachine as _};
 use openraft::{CommittedLeaderId, EntryPayload, Membership};
@@ -125,6 +124,7 @@ async fn a_node_stops_before_it_applies_rules_that_it_does_not_know() {
     // Nor is it on the disk: a newer binary starts where this one stopped.
     let path = bench.dir.path().join("state");
     drop(bench.machine);
+    bench.shared.save(&bench.store).unwrap();
     Arc::try_unwrap(bench.store).ok().unwrap().close().unwrap();
     let (_, opened) = StateStore::open(&path).unwrap();
     let loaded = match opened {
@@ -167,14 +167,8 @@ fn a_state_of_newer_rules_is_refused_at_the_start_and_left_alone() {
     let identity =
         ClusterIdentity { cluster_id: CLUSTER, network: "test".to_owned(), genesis_validators_root: Root([1; 32]) };
     let commands = vec![Command::Initialise(identity), Command::RaiseRules { version: RULES_VERSION + 1 }];
-    let applied = state.apply(&CommandBatch { proposed_at_ms: 1, checkpoint: None, commands });
-    let write = StateWrite {
-        puts: applied.records.into_iter().map(|record| (record.key, record.value)).collect(),
-        meta: codec::encode(&AppliedMeta::default()),
-        digest: state.digest().0,
-        ..StateWrite::default()
-    };
-    recovered.store.commit(write).unwrap();
+    state.apply(&CommandBatch { proposed_at_ms: 1, checkpoint: None, commands });
+    SharedState::new(state, AppliedMeta::default()).save(&recovered.store).unwrap();
     drop(recovered.outbox);
     let store = Arc::try_unwrap(recovered.store).ok().unwrap();
     store.close().unwrap();

@@ -42,7 +42,7 @@ pub struct Recovered {
     pub past: Arc<PastMarker>,
     /// Snapshots.
     pub snapshots: Arc<SnapshotStore>,
-    /// The state store, equal to `state`.
+    /// The state store; a clean stop writes the state into it.
     pub store: Arc<StateStore>,
     /// The store's outbox rows and the segments.
     pub outbox: Arc<Outbox>,
@@ -81,7 +81,7 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     let (state, applied_meta) = match base {
         Some(base) => base,
         None => {
-            let rebuilt = rebuild(&store, &snapshots)?;
+            let rebuilt = rebuild(&snapshots)?;
             metrics::counter!("consigner_state_rebuilds_total").increment(1);
             rebuilt
         }
@@ -188,14 +188,12 @@ fn set_aside(store: StateStore, reason: String) -> Result<(StateStore, Option<Ba
 }
 
 /// Starts from the newest snapshot; openraft then applies the log behind it.
-fn rebuild(store: &StateStore, snapshots: &SnapshotStore) -> Result<Base, Error> {
+fn rebuild(snapshots: &SnapshotStore) -> Result<Base, Error> {
     let Some(snapshot) = snapshots.latest().context(SNAPSHOTS)? else { return Ok(Base::default()) };
     let meta: raft_types::SnapshotMeta = codec::decode(&snapshot.meta).context(UNREADABLE_DATA)?;
     let records = snapshot_body::decode(&snapshot.body).context("the snapshot cannot be read")?;
-    let state = State::from_records(records.iter().map(|(key, value)| (key, value))).context(UNREADABLE_STATE)?;
-    let applied_meta = AppliedMeta { applied: meta.last_log_id, membership: meta.last_membership };
-    store.replace_all(records, codec::encode(&applied_meta), state.digest().0).context(STORE)?;
-    Ok((state, applied_meta))
+    let state = State::from_records(records).context(UNREADABLE_STATE)?;
+    Ok((state, AppliedMeta { applied: meta.last_log_id, membership: meta.last_membership }))
 }
 
 /// If this node led when it stopped, durably replaces its vote with a vote for nobody in the next term.

@@ -149,7 +149,7 @@ async fn recover_checked(options: &ClusterOptions) -> Result<(Recovered, SameNet
             Ok((recovered, network))
         }
         Err(wrong) => {
-            close(recovered).await;
+            close(recovered, None).await;
             Err(wrong.into())
         }
     }

@@ -1,6 +1,7 @@
 //! Stops a node gracefully.
 
 use crate::cluster::Cluster;
+use crate::consensus::state_machine::SharedState;
 use crate::disk::recover::Recovered;
 use crate::election::transfer::TransferError;
 use crate::types::Leadership;
@@ -45,13 +46,14 @@ impl Cluster {
         }
         let recovered = self.recovered.lock().ok().and_then(|mut recovered| recovered.take());
         if let Some(recovered) = recovered {
-            close(recovered).await;
+            close(recovered, Some(Arc::clone(&self.consensus.applied))).await;
         }
     }
 }
 
-/// Closes the storage in order: the clean-shutdown marker is the last write.
-pub async fn close(recovered: Recovered) {
+/// Closes the storage in order: the clean-shutdown marker is the last write. Without `applied`, nothing was applied since
+/// the store was opened.
+pub async fn close(recovered: Recovered, applied: Option<Arc<SharedState>>) {
     let Recovered { dir, store, outbox, wal, snapshots, .. } = recovered;
     drop((outbox, wal, snapshots));
     // The outbox keeper or a reader may still be using the store on another thread.
@@ -61,7 +63,10 @@ pub async fn close(recovered: Recovered) {
     }
     let closing = tokio::task::spawn_blocking(move || {
         let store = Arc::into_inner(store).context("the state machine is still in use");
-        let closed = store.and_then(|store| Ok(store.close()?));
+        let closed = store.and_then(|store| {
+            applied.map_or(Ok(()), |applied| applied.save(&store))?;
+            Ok(store.close()?)
+        });
         drop(dir);
         closed
     });

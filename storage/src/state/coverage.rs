@@ -110,12 +110,8 @@ const ISLANDS_MAX: usize = 1024;
 
 #[cfg(test)]
 mod tests {
-    use super::super::{Opened, StateWrite};
+    use super::super::Opened;
     use super::*;
-
-    fn row(index: u64) -> StateWrite {
-        StateWrite { outbox: Some((index, vec![7; 9])), meta: vec![1], ..StateWrite::default() }
-    }
 
     #[test]
     fn a_new_store_is_complete_until_a_snapshot_jumps_or_rows_are_purged() {
@@ -125,8 +121,8 @@ mod tests {
         store.outbox_begins(0).unwrap();
         store.outbox_begins(9).unwrap();
         assert_eq!(store.outbox_since().unwrap(), Some(0), "known better already");
-        store.commit(row(1)).unwrap();
-        store.commit(row(2)).unwrap();
+        store.outbox_put(1, b"row").unwrap();
+        store.outbox_put(2, b"row").unwrap();
         store.outbox_purge(1).unwrap();
         assert_eq!(store.outbox_since().unwrap(), Some(1));
         store.outbox_misses(2, 40).unwrap();
@@ -145,13 +141,13 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = StateStore::open(dir.path()).unwrap();
         store.outbox_begins(3).unwrap();
-        store.commit(row(4)).unwrap();
+        store.outbox_put(4, b"row").unwrap();
         store.flush_durable().unwrap();
         drop(store);
         let (store, opened) = StateStore::open(dir.path()).unwrap();
         assert!(matches!(opened, Opened::Rebuild { outbox_rows: 1, .. }), "{opened:?}");
         assert_eq!(store.outbox_since().unwrap(), Some(3), "every row was carried over");
-        (5..=6).for_each(|index| store.commit(row(index)).unwrap());
+        (5..=6).for_each(|index| store.outbox_put(index, b"row").unwrap());
         store.damage_row(5);
         store.flush_durable().unwrap();
         drop(store);

@@ -1,7 +1,8 @@
-//! The applied state and the outbox, in sled: a copy that can always be rebuilt from snapshot and log.
+//! The outbox, and the state of the last clean stop, in sled.
 //!
-//! Each applied entry is one [`StateWrite`] and one sled batch. Opening yields either exactly the content of the last
-//! clean stop, or an empty store that must be rebuilt.
+//! A running node writes outbox rows only: the log has every entry, and the records are read only after a clean stop, so
+//! they are written then ([`StateStore::replace_all`]). Opening yields either exactly the content of the last clean
+//! stop, or an empty store that must be rebuilt.
 //!
 //! ```text
 //! DIR/sled/  the database      DIR/clean  marker of a clean stop      DIR/aside-N/  an untrusted database
@@ -25,7 +26,7 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Mutex;
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use consigner_base::error::one_line;
 
@@ -33,34 +34,14 @@ pub use outbox::FoundRow;
 
 use crate::disk::{self, Disk, RealDisk};
 
-/// The changes of one applied entry.
-#[derive(Clone, PartialEq, Eq, Default)]
-pub struct StateWrite {
-    /// Records by key; `None` removes.
-    pub puts: Vec<(Vec<u8>, Option<Vec<u8>>)>,
-    /// The caller's metadata (last applied, membership), opaque.
-    pub meta: Vec<u8>,
-    /// Digest of all records after this write.
-    pub digest: [u8; 32],
-    /// A row for the archive: log index and content.
-    pub outbox: Option<(u64, Vec<u8>)>,
-}
-
-impl fmt::Debug for StateWrite {
-    /// Records may hold sealed keys: counts only.
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("StateWrite").field("puts", &self.puts.len()).finish_non_exhaustive()
-    }
-}
-
 /// The full content of a store.
 #[derive(Clone, PartialEq, Eq, Default)]
 pub struct Loaded {
     /// Records in key order.
     pub records: Vec<(Vec<u8>, Vec<u8>)>,
-    /// As in [`StateWrite::meta`]; empty in a new store.
+    /// The caller's metadata (last applied, membership), opaque; empty in a new store.
     pub meta: Vec<u8>,
-    /// As in [`StateWrite::digest`]; zeros in a new store.
+    /// Digest of all records; zeros in a new store.
     pub digest: [u8; 32],
 }
 
@@ -97,6 +78,8 @@ pub struct StateStore {
     db: sled::Db,
     outbox_rows: AtomicU64,
     outbox_bytes: AtomicU64,
+    /// Bytes handed to sled since the last flush.
+    queued: AtomicUsize,
     /// Held while existing rows are replaced or removed, and while their coverage changes.
     rows_lock: Mutex<()>,
 }
@@ -114,67 +97,59 @@ impl StateStore {
         open::open(dir)
     }
 
-    /// Writes one applied entry atomically. It is durable with the next [`StateStore::flush_durable`]; until then a
-    /// crash means a rebuild. After an error the store is lost and the node must stop.
-    pub fn commit(&self, write: StateWrite) -> Result<(), StateError> {
-        let mut batch = sled::Batch::default();
-        for (key, value) in &write.puts {
-            match value {
-                Some(value) => batch.insert(keys::record(key), value.as_slice()),
-                None => batch.remove(keys::record(key)),
-            }
-        }
-        batch.insert(keys::META, write.meta);
-        batch.insert(keys::DIGEST, &write.digest);
-        self.apply(batch, write.outbox.as_ref().map(|(index, row)| (*index, row.as_slice())))
-    }
-
-    /// Replaces all records (snapshot install, rebuild) and keeps the outbox rows. A crash midway is an unclean stop, so
-    /// the caller must make the snapshot durable first.
+    /// Replaces all records and keeps the outbox rows. It is not atomic, but a crash midway is an unclean stop.
     pub fn replace_all(
         &self,
         records: impl IntoIterator<Item = (Vec<u8>, Vec<u8>)>,
         meta: Vec<u8>,
         digest: [u8; 32],
     ) -> Result<(), StateError> {
-        // A returning node already has most records, and reading them costs a tenth of writing them.
-        let mut missing: BTreeMap<_, _> = records.into_iter().map(|(key, value)| (keys::record(&key), value)).collect();
-        self.in_batches(self.db.scan_prefix([keys::RECORD]), |batch, found| {
+        // The store has most records from the last stop, and reading them costs a tenth of writing them.
+        let mut changes: BTreeMap<_, _> =
+            records.into_iter().map(|(key, value)| (keys::record(&key), Some(value))).collect();
+        let _alone = self.lock_rows();
+        for found in self.db.scan_prefix([keys::RECORD]) {
             let (key, old) = found.map_err(failed("reading"))?;
-            match missing.remove(key.as_ref()) {
-                Some(new) if old == new => {}
-                Some(new) => batch.insert(key, new),
-                None => batch.remove(key),
+            match changes.get(key.as_ref()) {
+                Some(new) if new.as_deref() == Some(&old) => drop(changes.remove(key.as_ref())),
+                Some(_) => {}
+                None => drop(changes.insert(key.to_vec(), None)),
             }
-            Ok(())
-        })?;
-        self.in_batches(missing, |batch, (key, value)| {
-            batch.insert(key, value);
-            Ok(())
-        })?;
-        self.commit(StateWrite { meta, digest, ..StateWrite::default() })
+        }
+        for (key, value) in changes {
+            let bytes = key.len() + value.as_ref().map_or(0, Vec::len);
+            match value {
+                Some(value) => self.db.insert(key, value),
+                None => self.db.remove(key),
+            }
+            .map_err(failed("writing"))?;
+            self.limit_queue(bytes)?;
+        }
+        // Last and together, so that a database that lost its end does not match the clean-stop marker.
+        let mut batch = sled::Batch::default();
+        batch.insert(keys::META, meta);
+        batch.insert(keys::DIGEST, &digest);
+        self.db.apply_batch(batch).map_err(failed("writing"))
     }
 
-    fn in_batches<T>(
-        &self,
-        items: impl IntoIterator<Item = T>,
-        mut add: impl FnMut(&mut sled::Batch, T) -> Result<(), StateError>,
-    ) -> Result<(), StateError> {
-        let mut items = items.into_iter().peekable();
-        while items.peek().is_some() {
-            let mut batch = sled::Batch::default();
-            for item in items.by_ref().take(BATCH_RECORDS) {
-                add(&mut batch, item)?;
-            }
-            self.db.apply_batch(batch).map_err(failed("writing"))?;
+    /// Counts a write, and waits for the disk once [`QUEUED_BYTES_MAX`] are queued. sled itself queues without limit,
+    /// so a writer that outruns the disk, as a replay does, would fill the memory.
+    fn limit_queue(&self, bytes: usize) -> Result<(), StateError> {
+        if self.queued.fetch_add(bytes, Ordering::Relaxed) + bytes >= QUEUED_BYTES_MAX {
+            self.flush()?;
         }
         Ok(())
     }
 
-    /// Makes everything committed so far durable: sled's flush, then our own fsyncs, because sled's flush only starts
+    fn flush(&self) -> Result<(), StateError> {
+        self.queued.store(0, Ordering::Relaxed);
+        self.db.flush().map(drop).map_err(failed("flushing"))
+    }
+
+    /// Makes everything written so far durable: sled's flush, then our own fsyncs, because sled's flush only starts
     /// the write-back (`sync_file_range`). Called before a snapshot or a log purge.
     pub fn flush_durable(&self) -> Result<(), StateError> {
-        self.db.flush().map_err(failed("flushing"))?;
+        self.flush()?;
         sync_tree(&open::sled_dir(&self.dir)).map_err(failed("syncing"))
     }
 
@@ -223,5 +198,5 @@ fn failed<E: std::error::Error>(action: &'static str) -> impl FnOnce(E) -> State
     move |error| StateError(format!("{action} failed: {}", one_line(&error)))
 }
 
-/// Records per batch when all are replaced: bounds what sled holds at once.
-const BATCH_RECORDS: usize = 4096;
+/// What may wait in sled's queue; sled's own copies make it a few times as much.
+const QUEUED_BYTES_MAX: usize = 4 * 1024 * 1024;

@@ -8,11 +8,11 @@ use std::fs::File;
 use std::io;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::sync::{Mutex, mpsc};
 use std::time::Duration;
 
-use super::{Loaded, Opened, StateError, StateStore, coverage, failed, keys, marker, outbox, sync_tree};
+use super::{Loaded, Opened, StateError, StateStore, coverage, failed, keys, marker, outbox};
 use crate::disk::{self, Disk, RealDisk};
 
 pub(super) fn sled_dir(dir: &Path) -> PathBuf {
@@ -101,7 +101,8 @@ fn store(dir: &Path, db: sled::Db) -> Result<StateStore, StateError> {
     let (rows, bytes) = outbox::measure(&db)?;
     let outbox_rows = AtomicU64::new(rows);
     let outbox_bytes = AtomicU64::new(bytes);
-    Ok(StateStore { dir: dir.to_path_buf(), db, outbox_rows, outbox_bytes, rows_lock: Mutex::default() })
+    let queued = AtomicUsize::new(0);
+    Ok(StateStore { dir: dir.to_path_buf(), db, outbox_rows, outbox_bytes, queued, rows_lock: Mutex::default() })
 }
 
 /// Creates an empty store.
@@ -141,8 +142,7 @@ pub(super) fn start_over(dir: &Path, reason: String, salvage: bool) -> Result<(S
     if whole {
         store.note(&coverage::joined(&known))?;
     }
-    store.db.flush().map_err(failed("flushing"))?;
-    sync_tree(&sled_dir(dir)).map_err(failed("syncing"))?;
+    store.flush_durable()?;
     RealDisk.sync_dir(dir).map_err(failed("syncing the directory"))?;
     rescued(dir, &to_rescue).map_err(failed("renaming what was set aside"))?;
     Ok((store, Opened::Rebuild { reason, outbox_rows }))

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
 
-use super::{StateError, StateStore, coverage, failed, keys};
+use super::{QUEUED_BYTES_MAX, StateError, StateStore, coverage, failed, keys};
 use crate::segments::Ranges;
 
 impl StateStore {
@@ -120,22 +120,21 @@ impl StateStore {
         self.outbox_bytes.load(Ordering::Relaxed)
     }
 
-    /// Applies a batch together with an outbox row, which may exist already: a rebuild writes the same rows again.
-    pub(super) fn apply(&self, mut batch: sled::Batch, row: Option<(u64, &[u8])>) -> Result<(), StateError> {
-        let row = row.map(|(index, row)| (keys::row(index), keys::encode_row(index, row)));
-        // The row must not be spilled between the lookup and the write, or it would be miscounted.
-        let _alone = self.lock_rows();
-        let Some((key, value)) = row else { return self.db.apply_batch(batch).map_err(failed("writing")) };
-        let replaced = self.db.get(key).map_err(failed("reading the outbox"))?;
-        let bytes = value.len() as u64;
-        batch.insert(&key, value);
-        self.db.apply_batch(batch).map_err(failed("writing"))?;
-        self.outbox_bytes.fetch_add(bytes, Ordering::Relaxed);
+    /// Writes the row of an entry, which may exist already: a rebuild writes the same rows again. It is durable with the
+    /// next [`StateStore::flush_durable`]. After an error the store is lost and the node must stop.
+    pub fn outbox_put(&self, index: u64, row: &[u8]) -> Result<(), StateError> {
+        let value = keys::encode_row(index, row);
+        let bytes = value.len();
+        // The row must not be spilled between the write and the count.
+        let alone = self.lock_rows();
+        let replaced = self.db.insert(keys::row(index), value).map_err(failed("writing"))?;
+        self.outbox_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         match replaced {
             Some(replaced) => self.outbox_bytes.fetch_sub(replaced.len() as u64, Ordering::Relaxed),
             None => self.outbox_rows.fetch_add(1, Ordering::Relaxed),
         };
-        Ok(())
+        drop(alone);
+        self.limit_queue(bytes.max(QUEUED_BYTES_MAX / QUEUED_ROWS_MAX))
     }
 
     /// Also keeps scans and batches apart: sled 0.34 can hang when one thread iterates while another writes a batch
@@ -184,7 +183,7 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
         };
         match keys::decode_row(index, &value) {
             Some(row) => {
-                new.apply(sled::Batch::default(), Some((index, row)))?;
+                new.outbox_put(index, row)?;
                 rows += 1;
             }
             None => {
@@ -196,6 +195,8 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
     Ok(Copied { rows, whole, coverage })
 }
 
+/// Rows that may wait in sled's queue, however small: each may make sled write its whole leaf again.
+const QUEUED_ROWS_MAX: usize = 512;
 /// Rows that are read while the state machine waits: well below a millisecond.
 const SCAN_ROWS: usize = 512;
 /// Rows per batch when purging: bounds what sled holds at once, and how long the state machine waits.
@@ -208,5 +209,29 @@ impl StateStore {
     /// Corrupts a row.
     pub(crate) fn damage_row(&self, index: u64) {
         assert!(self.db.insert(keys::row(index), b"damaged".as_slice()).is_ok());
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rows_do_not_pile_up_in_the_queue_of_sled() {
+        let dir = tempfile::tempdir().unwrap();
+        let (mut store, _) = StateStore::open(dir.path()).unwrap();
+        // Without its timer sled writes only when it is told to, or when a buffer is full.
+        store.db = sled::Config::new().path(dir.path().join("idle")).flush_every_ms(None).open().unwrap();
+        let mut index = 0;
+        let mut queued_after = |rows: usize| {
+            for _ in 0..rows {
+                index += 1;
+                store.outbox_put(index, b"row").unwrap();
+            }
+            store.db.flush().unwrap()
+        };
+        let after_more = queued_after(QUEUED_ROWS_MAX + 20);
+        let after_fewer = queued_after(QUEUED_ROWS_MAX / 2);
+        assert!(after_more < after_fewer, "{after_more} bytes, against {after_fewer} of half as many rows");
     }
 }

@@ -5,20 +5,21 @@ use std::path::Path;
 use std::sync::mpsc;
 use std::time::Duration;
 
-use consigner_storage::{Loaded, Opened, StateStore, StateWrite};
+use consigner_storage::{Loaded, Opened, StateStore};
 
 fn record(key: u32) -> (Vec<u8>, Vec<u8>) {
     (format!("key {key:05}").into_bytes(), format!("watermark of {key}").repeat(3).into_bytes())
 }
 
-fn write(key: u32) -> StateWrite {
-    let (name, value) = record(key);
-    StateWrite {
-        puts: vec![(name, Some(value))],
-        meta: format!("applied {key}").into_bytes(),
-        digest: [u8::try_from(key % 251).unwrap(); 32],
-        outbox: Some((u64::from(key), format!("row {key}").into_bytes())),
-    }
+fn put_row(store: &StateStore, index: u32) {
+    store.outbox_put(index.into(), format!("row {index}").as_bytes()).unwrap();
+}
+
+/// Stops cleanly with the keys 0..count.
+fn close_with(store: StateStore, count: u32) {
+    let Loaded { records, meta, digest } = expected(count);
+    store.replace_all(records, meta, digest).unwrap();
+    store.close().unwrap();
 }
 
 fn open(dir: &Path) -> (StateStore, Opened) {
@@ -44,14 +45,14 @@ fn closed(dir: &Path, count: u32) {
     let (store, opened) = open(dir);
     assert_eq!(clean(opened), Loaded::default());
     for key in 0..count {
-        store.commit(write(key)).unwrap();
+        put_row(&store, key);
     }
-    store.close().unwrap();
+    close_with(store, count);
 }
 
 fn expected(count: u32) -> Loaded {
-    let last = write(count - 1);
-    Loaded { records: (0..count).map(record).collect(), meta: last.meta, digest: last.digest }
+    let meta = format!("applied {count}").into_bytes();
+    Loaded { records: (0..count).map(record).collect(), meta, digest: [u8::try_from(count % 251).unwrap(); 32] }
 }
 
 #[test]
@@ -61,9 +62,7 @@ fn a_clean_stop_opens_with_everything() {
     let (store, opened) = open(dir.path());
     assert_eq!(clean(opened), expected(300));
     assert_eq!(store.outbox_len(), 300);
-    let removal = StateWrite { puts: vec![(record(299).0, None)], outbox: None, ..write(298) };
-    store.commit(removal).unwrap();
-    store.close().unwrap();
+    close_with(store, 299);
     assert_eq!(clean(open(dir.path()).1), expected(299));
 }
 
@@ -73,7 +72,7 @@ fn an_unclean_stop_is_a_rebuild_that_keeps_the_outbox() {
     closed(dir.path(), 50);
     let (store, _) = open(dir.path());
     for key in 50..80 {
-        store.commit(write(key)).unwrap();
+        put_row(&store, key);
     }
     store.flush_durable().unwrap();
     drop(store); // no close: what a kill leaves
@@ -139,7 +138,7 @@ fn a_rebuild_that_was_cut_off_leaves_its_rows_to_the_next_start() {
         let dir = tempfile::tempdir().unwrap();
         let (store, _) = open(dir.path());
         for index in 0..20 {
-            store.commit(write(index)).unwrap();
+            put_row(&store, index);
         }
         store.flush_durable().unwrap();
         let expected = store.outbox_read(0, 100).unwrap();
@@ -168,8 +167,7 @@ fn a_database_that_went_back_in_time_is_noticed_in_spite_of_the_marker() {
         fs::copy(dir.path().join("sled").join(file), older.path().join(file)).unwrap();
     }
     let (store, _) = open(dir.path());
-    store.commit(write(10)).unwrap();
-    store.close().unwrap();
+    close_with(store, 11);
     for file in ["db", "conf"] {
         fs::copy(older.path().join(file), dir.path().join("sled").join(file)).unwrap();
     }
@@ -234,13 +232,13 @@ fn outbox_rows_come_in_log_order_and_go_once_archived() {
     let dir = tempfile::tempdir().unwrap();
     let (store, _) = open(dir.path());
     for index in [3_u32, 300, 70_000, 1, 256] {
-        store.commit(write(index)).unwrap();
+        put_row(&store, index);
     }
     let indexes = |rows: Vec<(u64, Vec<u8>)>| rows.into_iter().map(|row| row.0).collect::<Vec<_>>();
     assert_eq!(indexes(store.outbox_read(0, 10).unwrap()), [1, 3, 256, 300, 70_000]);
     assert_eq!(indexes(store.outbox_read(4, 2).unwrap()), [256, 300]);
     let bytes = store.outbox_bytes();
-    store.commit(write(300)).unwrap(); // applied again after a restart: the same row
+    put_row(&store, 300); // applied again after a restart: the same row
     assert_eq!((store.outbox_len(), store.outbox_bytes()), (5, bytes));
     store.outbox_purge(256).unwrap();
     assert_eq!(indexes(store.outbox_read(0, 10).unwrap()), [300, 70_000]);

@@ -75,8 +75,7 @@ fn check_entries(wal: &Wal) -> Result<(), String> {
     }
 }
 
-/// The state is rebuilt after a cut. The outbox rows carried over show how far the old database got, since they were
-/// written in the same batches as the records.
+/// The state is rebuilt after a cut. The outbox rows carried over show how far the old database got.
 fn state_reaches(state: &StateStore, opened: &Opened) -> Result<Option<u64>, String> {
     if let Opened::Clean(loaded) = opened {
         return if loaded.records.is_empty() { Ok(None) } else { Err("a cut is no clean stop".into()) };

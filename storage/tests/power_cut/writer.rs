@@ -7,9 +7,7 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
-use consigner_storage::{
-    DataDir, Disk, LogPosition, NodeIdentity, RealDisk, StateStore, StateWrite, Wal, WalError, WalOptions,
-};
+use consigner_storage::{DataDir, Disk, LogPosition, NodeIdentity, RealDisk, StateStore, Wal, WalError, WalOptions};
 
 use crate::acks::AckFile;
 use crate::barrier::NoBarrier;
@@ -33,7 +31,7 @@ pub fn run(dir: &Path, acks: &Path, barrier: bool) -> ExitCode {
         let index = round * GROUP + GROUP - 1;
         wal.save_committed(Some(position(index)));
         for index in round * GROUP..=index {
-            state.commit(applied(index)).unwrap();
+            state.outbox_put(index, &row(index)).unwrap();
         }
         if round % 7 == 0 {
             wait(|done| wal.save_vote(Bytes::from(format!("vote {round}")), done));
@@ -96,17 +94,4 @@ pub fn row(index: u64) -> Vec<u8> {
 
 pub fn snapshot_body(index: u64) -> Vec<u8> {
     format!("state at {index};").repeat(2000).into_bytes()
-}
-
-fn applied(index: u64) -> StateWrite {
-    let key = format!("validator {}", index % 500).into_bytes();
-    let value = format!("watermark {index}").repeat(5).into_bytes();
-    let mut digest = [0; 32];
-    digest[..8].copy_from_slice(&index.to_le_bytes());
-    StateWrite {
-        puts: vec![(key, Some(value))],
-        meta: index.to_le_bytes().to_vec(),
-        digest,
-        outbox: Some((index, row(index))),
-    }
 }

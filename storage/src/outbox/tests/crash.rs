@@ -85,7 +85,7 @@ fn rows_that_come_again_leave_the_store_once_they_are_seen_to_be_the_same() {
 fn another_row_of_the_same_index_is_named_and_nothing_behind_it_is_given() {
     let bench = Bench::with(1..=20);
     bench.spill(10);
-    bench.store.commit(StateWrite { outbox: Some((7, row(70))), ..StateWrite::default() }).unwrap();
+    bench.store.outbox_put(7, &row(70)).unwrap();
     assert_eq!(bench.outbox.read_whole(0, 100).unwrap().len(), 6);
     let conflict = bench.outbox.read_whole(6, 100);
     assert!(matches!(conflict, Err(OutboxError::Segment(SegmentError::Conflict(7)))), "{conflict:?}");
@@ -102,10 +102,7 @@ fn another_row_of_the_same_index_is_named_and_nothing_behind_it_is_given() {
 fn a_rebuilt_store_and_its_segments_still_have_everything() {
     let home = tempfile::tempdir().unwrap();
     let sim = SimDisk::new(3);
-    let commit = |store: &StateStore, index: u64| {
-        let write = StateWrite { outbox: Some((index, row(index))), ..StateWrite::default() };
-        store.commit(write).unwrap();
-    };
+    let commit = |store: &StateStore, index: u64| store.outbox_put(index, &row(index)).unwrap();
     {
         let store = Arc::new(StateStore::open(home.path()).unwrap().0);
         store.outbox_begins(0).unwrap();

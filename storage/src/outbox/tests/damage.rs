@@ -6,7 +6,7 @@ use super::*;
 fn long_bench() -> Bench {
     let bench = Bench::new(1);
     for index in 1..=5 {
-        bench.store.commit(StateWrite { outbox: Some((index, long_row(index))), ..StateWrite::default() }).unwrap();
+        bench.store.outbox_put(index, &long_row(index)).unwrap();
     }
     assert_eq!(bench.spill(5), 5);
     bench.apply(6..=9);

@@ -18,7 +18,6 @@ use consigner_rules::{Change, codec};
 use super::*;
 use crate::disk::SimDisk;
 use crate::segments::{SegmentsReport, verify_on};
-use crate::state::StateWrite;
 
 const CLUSTER_ID: ClusterId = ClusterId([9; 16]);
 const DIR: &str = "/data/archive";
@@ -51,7 +50,7 @@ impl Bench {
 
     fn apply(&self, indexes: impl IntoIterator<Item = u64>) {
         for index in indexes {
-            self.store.commit(StateWrite { outbox: Some((index, row(index))), ..StateWrite::default() }).unwrap();
+            self.store.outbox_put(index, &row(index)).unwrap();
         }
     }
 
