@@ -5,7 +5,6 @@ use crate::admission::recent::RecentCallers;
 use crate::admission::source_rules::SourceRulesCache;
 use crate::archive::ArchiveAccess;
 use crate::audit::Auditor;
-use crate::cached::Cached;
 use crate::cluster::BARRIER_DEADLINE;
 use crate::key_floor::KeyFloor;
 use crate::keymanager::auth::{KeyManagerAuth, KeyManagerPolicy};
@@ -137,7 +136,6 @@ pub(crate) struct ListenerState {
     pub(crate) large_parses: Arc<Semaphore>,
     pub(crate) history_files: Arc<Semaphore>,
     pub(crate) key_calls: Arc<Semaphore>,
-    pub(crate) key_count: Cached<usize>,
     /// One throttle per kind of log line about sign requests, so that a flood of one does not hide another.
     pub(crate) slashing_log: LogThrottle,
     pub(crate) unanswered_log: LogThrottle,
@@ -158,7 +156,6 @@ impl ListenerState {
             large_parses: Arc::new(Semaphore::new(LARGE_PARSES_MAX)),
             history_files: Arc::new(Semaphore::new(HISTORY_FILES_MAX)),
             key_calls: Arc::new(Semaphore::new(KEY_CALLS_MAX)),
-            key_count: Cached::default(),
             slashing_log: LogThrottle::new("requests refused by slashing protection"),
             unanswered_log: LogThrottle::new("duties not answered"),
             not_signed_log: LogThrottle::new("requests not signed"),

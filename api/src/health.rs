@@ -4,7 +4,6 @@
 
 use crate::admission::instance::check_cluster_query;
 use crate::app::{App, ListenerState, NodeReadiness};
-use crate::cached::Cached;
 use crate::error::ApiError;
 use crate::json::{Json, TEXT};
 use crate::metrics::{READY, SIGNERS_LOADED};
@@ -16,7 +15,6 @@ use http::header::CONTENT_TYPE;
 use metrics::gauge;
 use serde_json::{Value, json};
 use std::sync::Arc;
-use std::time::Instant;
 
 pub(crate) const UPCHECK: &str = "/upcheck";
 pub(crate) const HEALTHCHECK: &str = "/healthcheck";
@@ -77,11 +75,6 @@ pub(crate) async fn healthcheck(
     Err(ApiError::NotServing(body))
 }
 
-/// What `/ready` says, for the metrics listener.
-pub fn check_ready(app: &App, node_ready: &NodeReadiness) -> Result<(), String> {
-    can_serve(app, node_ready, &Cached::default())
-}
-
 /// Sets the gauge that mirrors `/ready`; call before each scrape.
 pub fn record_ready(app: &App, node_ready: &NodeReadiness) {
     gauge!(READY).set(f64::from(check_ready(app, node_ready).is_ok()));
@@ -94,14 +87,16 @@ pub fn record_gauges(app: &App) {
 
 fn readiness(shared: &ListenerState, query: Option<&str>) -> Result<(), String> {
     check_cluster_query(&shared.app, query)?;
-    can_serve(&shared.app, &shared.node_ready, &shared.key_count)
+    check_ready(&shared.app, &shared.node_ready)
 }
 
+/// What `/ready` says, on every listener.
+///
 /// One key that cannot be unsealed fails alike on all nodes and must not take them out of service; no key at all does.
-fn can_serve(app: &App, node_ready: &NodeReadiness, key_count: &Cached<usize>) -> Result<(), String> {
+pub fn check_ready(app: &App, node_ready: &NodeReadiness) -> Result<(), String> {
     node_ready()?;
     app.cluster.ready_to_sign().map_err(|unavailable| unavailable.reason)?;
-    let known = key_count.get(Instant::now(), || app.cluster.read(|state| state.keys().count()));
+    let known = app.cluster.read(consigner_rules::State::key_count);
     if known > 0 && app.keyring.is_empty() {
         let why = app.key_loader.status().trouble().unwrap_or_else(|| "they are being opened".to_owned());
         return Err(format!("none of the {known} keys is open on this node: {why}"));

@@ -137,15 +137,16 @@ impl SnapshotStore {
 
     fn read(&self, info: SnapshotInfo) -> Result<Snapshot, Error> {
         let path = self.path(info.number);
-        let bytes = disk::read_file(&*self.disk, &path).with_context(failed("reading", &path))?;
+        let mut bytes = disk::read_file(&*self.disk, &path).with_context(failed("reading", &path))?;
         match decode(&bytes, info.number) {
             Ok(found) if found == info => {}
             Ok(_) => bail!("{} was replaced by another snapshot", path.display()),
             Err(why) => bail!("{} is damaged: {why}", path.display()),
         }
-        let mut meta = bytes.get(HEADER..).unwrap_or_default().to_vec();
-        let body = meta.split_off(usize::try_from(info.meta_len).unwrap_or(usize::MAX).min(meta.len()));
-        Ok(Snapshot { info, meta, body })
+        // In place: the body may have tens of megabytes.
+        let body_at = usize::try_from(info.meta_len).unwrap_or(usize::MAX).saturating_add(HEADER).min(bytes.len());
+        let meta = bytes.drain(..body_at).skip(HEADER).collect();
+        Ok(Snapshot { info, meta, body: bytes })
     }
 
     fn path(&self, number: u64) -> PathBuf {

@@ -51,15 +51,7 @@ pub(crate) async fn list(admin: Admin) -> Result<Response, ApiError> {
     let trials = join_all(app.key_loader.sealers().iter().map(|sealer| app.key_loader.probe_sealer(sealer)));
     let (unknown, _late) = futures::join!(refresh(app), tokio::time::timeout(REFRESH_DEADLINE, trials));
     app.barrier().await?;
-    let mut keys: BTreeMap<[u8; 16], u64> = BTreeMap::new();
-    app.cluster.read(|state| {
-        for data_key in state.data_keys() {
-            keys.entry(data_key.id).or_default();
-        }
-        for sealed in state.keys() {
-            *keys.entry(sealed.data_key).or_default() += 1;
-        }
-    });
+    let keys = app.cluster.read(consigner_rules::State::keys_by_data_key);
     admin.recheck_locally()?;
     // Leaves out data keys that were created here but are not in the replicated state.
     let known = app.key_loader.status().data_keys.into_iter().filter(|data_key| keys.contains_key(&data_key.id));

@@ -9,7 +9,6 @@ use consigner_keys::{DataKeyStatus, KeyLoader};
 use consigner_raft::{Cluster, DataKeyHealth, Description, NodeStatus, SealerHealth, Sealing};
 use consigner_rules::State;
 use consigner_rules::command::{DataKey, proposal};
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -123,12 +122,10 @@ async fn survey(cluster: &Cluster, key_loader: &KeyLoader) -> MemberViews {
 }
 
 fn held(state: &State) -> Vec<DataKeyUsage> {
-    let mut counts: BTreeMap<[u8; 16], usize> = BTreeMap::new();
-    state.keys().for_each(|sealed| *counts.entry(sealed.data_key).or_default() += 1);
     let held = |DataKey { id, sealer, .. }: &DataKey| DataKeyUsage {
         id: *id,
         sealer: sealer.clone(),
-        keys: counts.get(id).copied().unwrap_or_default(),
+        keys: usize::try_from(state.keys_under(id)).unwrap_or(usize::MAX),
     };
     state.data_keys().map(held).collect()
 }

@@ -5,6 +5,7 @@ use crate::admission::Client;
 use crate::error::ApiError;
 use crate::json::Json;
 use crate::offload::compute;
+use axum::response::{IntoResponse as _, Response};
 use consigner_rules::PublicKey;
 use consigner_rules::policy::Operation;
 use http::HeaderMap;
@@ -14,7 +15,7 @@ use serde_json::{Value, json};
 ///
 /// Lodestar and Nimbus remove the validators that are missing from a 200. So the list is the replicated state's after a
 /// barrier: it includes keys that this node has not unsealed yet, and a node that lags answers 503.
-pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Json<Vec<PublicKey>>, ApiError> {
+pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Response, ApiError> {
     if !accept::takes_json(&headers) {
         return Err(ApiError::NotAcceptable);
     }
@@ -24,10 +25,15 @@ pub(crate) async fn public_keys(client: Client, headers: HeaderMap) -> Result<Js
         let keys: Vec<PublicKey> = state.keys().map(|sealed| sealed.public_key).collect();
         (keys, state.policy().cloned())
     });
-    let Some(policy) = policy else { return Ok(Json(keys)) };
-    client.may_list()?;
-    // Looking up 100,000 keys takes some ten milliseconds.
-    compute(move || Json(client.authorizer().reached(&policy, Operation::ListKeys, keys))).await
+    if policy.is_some() {
+        client.may_list()?;
+    }
+    // Looking up and writing 100,000 keys takes some ten milliseconds.
+    compute(move || match policy {
+        Some(policy) => Json(client.authorizer().reached(&policy, Operation::ListKeys, keys)).into_response(),
+        None => Json(keys).into_response(),
+    })
+    .await
 }
 
 /// The operator's global limit; `{}` if there is none.

@@ -21,8 +21,8 @@ use consigner_keys::remote::SecretText;
 use consigner_keys::secret_file::SecretVariant;
 use consigner_rules::{PublicKey, Root};
 use futures::future::join_all;
-use serde::Deserialize;
 use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -49,6 +49,12 @@ struct ImportKeystores {
     accept: BTreeSet<PublicKey>,
 }
 
+#[derive(Serialize)]
+struct Listed {
+    readonly: bool,
+    validating_pubkey: PublicKey,
+}
+
 /// The list is the replicated state's after a barrier, so it is complete even while this node still unseals keys.
 pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> {
     admin.app.barrier().await?;
@@ -57,8 +63,8 @@ pub(crate) async fn list(Manager(admin): Manager) -> Result<Response, ApiError> 
     // 100,000 keys are 15 MB of text.
     compute(move || {
         // Every key can be deleted. A sealed key does not keep its derivation path.
-        let entry = |key| json!({"validating_pubkey": key, "readonly": false});
-        let data: Vec<Value> = admin.key_access()?.among(keys).into_iter().map(entry).collect();
+        let entry = |validating_pubkey| Listed { readonly: false, validating_pubkey };
+        let data: Vec<Listed> = admin.key_access()?.among(keys).into_iter().map(entry).collect();
         Ok(Json(Data { data }).into_response())
     })
     .await?

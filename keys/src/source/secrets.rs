@@ -6,7 +6,7 @@ use crate::bls::SecretKey;
 use consigner_base::error::Error;
 
 /// Keeps a mistyped filter from fetching all secrets of a company.
-pub(super) const SECRETS_MAX: usize = 100_000;
+pub(super) const SECRETS_MAX: usize = 200_000;
 
 /// One candidate for each line that is not blank; a line that is not a key becomes a failed one.
 pub(super) fn keys_in(origin: &str, text: &str) -> Vec<Candidate> {

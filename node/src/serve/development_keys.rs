@@ -57,8 +57,10 @@ async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()>
     let cluster = &app.cluster;
     // A deleted key was imported before, and does not come back.
     let is_done = |validator: &Validator| validator.key.is_some() || validator.deletions > 0;
+    let is_held = |key: &ImportCandidate| cluster.read(|state| state.validator(&key.public_key).is_some_and(is_done));
     loop {
-        cluster.read(|state| keys.retain(|key| !state.validator(&key.public_key).is_some_and(is_done)));
+        // Keys arrive in order, so a poll looks at the last one only.
+        while keys.pop_if(|key| is_held(key)).is_some() {}
         if keys.is_empty() {
             return Ok(());
         }
@@ -68,6 +70,7 @@ async fn import_missing(app: &App, mut keys: Vec<ImportCandidate>) -> Result<()>
         }
         tokio::time::sleep(POLL).await;
     }
+    keys.retain(|key| !is_held(key));
     let results = import_keys(cluster, &app.key_loader, &app.key_floor, &Deletions::default(), None, keys).await?;
     for result in &results {
         if let ImportStatus::Failed(why) = &result.status {

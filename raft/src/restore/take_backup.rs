@@ -50,7 +50,7 @@ impl Cluster {
             taken_at_ms: now_ms,
             version: env!("CARGO_PKG_VERSION").to_owned(),
             records: 0,
-            keys: state.keys().count() as u64,
+            keys: state.key_count(),
             maxima: Maxima::default(),
         };
         let encoded = tokio::task::spawn_blocking(move || {

@@ -49,7 +49,7 @@ impl Cluster {
         };
         let (digest, keys, rules, applied) = self.consensus.applied.read_with_meta(|state, applied_meta| {
             let applied = applied_meta.applied.map(|applied| applied.index);
-            (state.digest(), state.keys().count(), state.rules_version(), applied)
+            (state.digest(), state.key_count(), state.rules_version(), applied)
         });
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
@@ -64,7 +64,7 @@ impl Cluster {
             applied_index: applied,
             snapshot_index: now.snapshot.map(|snapshot| snapshot.index),
             digest: digest.to_string(),
-            keys: keys as u64,
+            keys,
             ready: ready.is_ok(),
             not_ready: ready.err().map(|error| error.reason),
             version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -65,7 +65,7 @@ impl State {
         }
         // A validator without key, history or deletions has no record, so a reload would drop it too.
         reborn.validators.retain(|_, validator| *validator != Validator::default());
-        reborn.with_digest()
+        reborn.with_derived()
     }
 }
 

@@ -12,20 +12,36 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 impl State {
-    /// How many validator keys are sealed under a data key. Walks all keys.
+    /// How many keys may sign.
     #[must_use]
-    pub fn keys_under(&self, data_key: &[u8; 16]) -> u64 {
-        self.keys().filter(|sealed| sealed.data_key == *data_key).count() as u64
+    pub fn key_count(&self) -> u64 {
+        self.key_counts.values().sum()
     }
 
-    /// How many validator keys are sealed under each data key, by id; zero for those without. Walks all keys once.
+    /// How many validator keys are sealed under a data key.
+    #[must_use]
+    pub fn keys_under(&self, data_key: &[u8; 16]) -> u64 {
+        self.key_counts.get(data_key).copied().unwrap_or_default()
+    }
+
+    /// How many validator keys are sealed under each data key, by id; zero for those without.
     #[must_use]
     pub fn keys_by_data_key(&self) -> BTreeMap<[u8; 16], u64> {
-        let mut counts: BTreeMap<_, _> = self.data_keys().map(|data_key| (data_key.id, 0)).collect();
+        self.data_keys().map(|data_key| (data_key.id, self.keys_under(&data_key.id))).collect()
+    }
+
+    /// Counts the keys from scratch.
+    pub(super) fn count_keys(&self) -> BTreeMap<[u8; 16], u64> {
+        let mut counts = BTreeMap::new();
         for sealed in self.keys() {
             *counts.entry(sealed.data_key).or_default() += 1;
         }
         counts
+    }
+
+    fn count_key(&mut self, sealed: &SealedKey, change: i64) {
+        let count = self.key_counts.entry(sealed.data_key).or_default();
+        *count = count.saturating_add_signed(change);
     }
 }
 
@@ -46,14 +62,11 @@ impl Step<'_> {
 
     /// A key without its data key could never be opened again.
     pub(super) fn remove_data_key(&mut self, id: &[u8; 16]) -> Outcome {
-        // Check before scanning all keys, so that a list of unknown ids cannot delay other commands.
-        if !self.state.data_keys.contains_key(id) {
-            return Outcome::DataKeyRemoved { was_held: false };
-        }
         let keys = self.state.keys_under(id);
         if keys > 0 {
             return Outcome::Rejected(Rejection::DataKeyInUse { keys });
         }
+        self.state.key_counts.remove(id);
         let removed = self.state.data_keys.remove(id);
         if let Some(data_key) = &removed {
             self.erase(records::data_key_record(data_key));
@@ -91,6 +104,7 @@ impl Step<'_> {
             self.raise_to_floor(&public_key);
             self.write(None, records::key_record(sealed));
             self.state.validators.entry(public_key).or_default().key = Some(Arc::new(sealed.clone()));
+            self.state.count_key(sealed, 1);
             self.touched.keys.insert(public_key);
             self.changes.push(Change::KeyAdded(public_key));
         }
@@ -118,6 +132,7 @@ impl Step<'_> {
             let after = records::deletions_record(&public_key, validator.deletions);
             self.write(before, after);
             self.erase(records::key_record(&sealed));
+            self.state.count_key(&sealed, -1);
             self.touched.keys.insert(public_key);
             self.changes.push(Change::KeyRemoved(public_key));
         }
@@ -144,6 +159,8 @@ impl Step<'_> {
         let Some(validator) = self.state.validators.get_mut(&sealed.public_key) else { return false };
         let Some(present) = validator.key.as_mut().filter(|present| present.data_key == *from) else { return false };
         let before = std::mem::replace(present, Arc::new(sealed.clone()));
+        self.state.count_key(&before, -1);
+        self.state.count_key(sealed, 1);
         self.touched.keys.insert(sealed.public_key);
         self.write(Some(records::key_record(&before)), records::key_record(sealed));
         true

@@ -53,6 +53,8 @@ pub struct State {
     cluster: Cluster,
     data_keys: BTreeMap<[u8; 16], DataKey>,
     validators: BTreeMap<PublicKey, Validator>,
+    /// How many keys are sealed under each data key. Derived, like the digest, so that no probe walks all validators.
+    key_counts: BTreeMap<[u8; 16], u64>,
     policy: Option<HeldPolicy>,
     tokens: BTreeMap<[u8; 8], Arc<TokenRecord>>,
     audit_anchors: BTreeMap<[u8; 32], AuditAnchor>,

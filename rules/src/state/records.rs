@@ -194,17 +194,17 @@ impl State {
         }
         match first {
             Some(corrupt) => Err(corrupt),
-            None => Ok(state.with_digest()),
+            None => Ok(state.with_derived()),
         }
     }
 
-    /// Recomputes the digest from the records.
-    pub(super) fn with_digest(self) -> Self {
+    /// Recomputes what is derived from the records.
+    pub(super) fn with_derived(self) -> Self {
         let mut digest = Digest::default();
         for record in self.records() {
             digest.add(&record);
         }
-        Self { digest, ..self }
+        Self { digest, key_counts: self.count_keys(), ..self }
     }
 
     fn load(&mut self, key: &[u8], value: &[u8]) -> Result<(), CorruptRecord> {

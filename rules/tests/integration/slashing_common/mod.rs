@@ -222,7 +222,9 @@ fn assert_keys_follow(before: &State, batch: &CommandBatch, applied: &Applied, a
     }
     assert!(new.values().all(|sealed| after.data_key(&sealed.data_key).is_some()), "a key that nobody can open");
     let counts = after.keys_by_data_key();
-    assert!(counts.iter().all(|(id, keys)| after.keys_under(id) == *keys));
+    let under = |id: &[u8; 16]| new.values().filter(|sealed| sealed.data_key == *id).count() as u64;
+    assert!(counts.iter().all(|(id, keys)| under(id) == *keys));
+    assert_eq!(after.key_count(), new.len() as u64);
     assert_eq!(counts.values().sum::<u64>(), new.len() as u64);
 }
 
