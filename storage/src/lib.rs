@@ -25,6 +25,7 @@ mod note;
 pub mod outbox;
 #[cfg(feature = "postgres")]
 mod postgres;
+pub mod progress;
 pub mod records;
 pub mod segments;
 pub mod snapshot;

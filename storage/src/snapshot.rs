@@ -20,6 +20,7 @@ use consigner_base::error::{Context as _, Error};
 
 use crate::disk::{self, Disk, TEMPORARY_EXTENSION};
 use crate::log::{LogPosition, u32_at, u64_at};
+use crate::progress::Phase;
 
 /// The header of one snapshot.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -82,6 +83,7 @@ impl SnapshotStore {
             };
             next = next.max(number.saturating_add(1));
             let bytes = disk::read_file(&*disk, &path).with_context(failed("reading", &path))?;
+            Phase::Snapshots.step();
             match decode(&bytes, number) {
                 Ok(info) => {
                     disk::sync_file(&*disk, &path).with_context(failed("syncing", &path))?;

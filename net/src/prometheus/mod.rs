@@ -74,6 +74,13 @@ pub fn service(
     tower::service_fn(move |request| ready(Ok(answer(request))))
 }
 
+/// Answers every request as `/ready` does for this reason.
+pub fn unavailable(hosts: HostAllowlist, reason: fn() -> String) -> impl HttpService {
+    let answer =
+        Arc::new(move |request: Request<Incoming>| ready_response(Err(reason()), hosts.allows(host(&request))));
+    tower::service_fn(move |request| ready(Ok(answer(request))))
+}
+
 fn host(request: &Request<Incoming>) -> &str {
     let header = request.headers().get(HOST).and_then(|host| host.to_str().ok());
     header.or_else(|| request.uri().authority().map(http::uri::Authority::as_str)).unwrap_or_default()

@@ -96,6 +96,8 @@ pub struct NodeConfig {
     pub data_dir: PathBuf,
     /// Holds the process id while the node runs.
     pub pid_file: Option<PathBuf>,
+    /// How long a start may make no progress.
+    pub start_timeout: Duration,
     /// Holds the token that lets the node join a cluster; it need not be there.
     pub join_token_file: Option<PathBuf>,
 }
@@ -227,6 +229,7 @@ impl Resolver<'_> {
             name: self.value("node.name", values::name),
             data_dir: self.path("node.data-dir").unwrap_or_default(),
             pid_file: self.path("node.pid-file"),
+            start_timeout: self.duration("node.start-timeout"),
             join_token_file: self.path("cluster.join-token-file"),
         };
         let cluster_id = self.optional("cluster.id", |text| text.parse().ok()).unwrap_or(ClusterId([0; 16]));

@@ -27,6 +27,7 @@ mod refusals;
 mod reload;
 pub mod sealers;
 pub mod sources;
+mod starting;
 mod stop;
 mod telemetry;
 pub mod token;
@@ -40,6 +41,7 @@ use consigner_base::error::{Context as _, Result};
 use consigner_keys::Keyring;
 use consigner_raft::Cluster;
 use consigner_rules::command::ClusterIdentity;
+use consigner_storage::progress::Phase;
 use futures::future::OptionFuture;
 use listeners::{Listeners, RunningListener, open_listeners};
 use parts::Parts;
@@ -48,6 +50,7 @@ use preflight::Prepared;
 use readiness::Readiness;
 use reload::Reload;
 use sources::Sources;
+use starting::Watchdog;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
@@ -91,7 +94,10 @@ impl Node {
     /// Starts a node and returns when all listeners are open. It becomes ready later, with its cluster. After an error
     /// nothing is left open.
     pub async fn start(prepared: Prepared, on_fatal: OnFatal) -> Result<Self> {
+        let begun = Instant::now();
         let Prepared { config, chain: (chain, genesis_validators_root), secrets, .. } = prepared;
+        let _watchdog = Watchdog::start(&config, on_fatal.clone())?;
+        let mut probes = starting::answer_probes(&config).await;
         let chain = Arc::new(chain);
         let identity = ClusterIdentity {
             cluster_id: config.cluster_id,
@@ -108,6 +114,8 @@ impl Node {
         let sources = Sources::new(&config, cluster.clone(), &parts, key_floor.clone());
         let reload = Reload::new(&sources, parts.token.clone(), parts.audit.clone());
         let app = Arc::new(app(&config, &parts, &reload, key_floor, cluster.clone(), chain, identity));
+        Phase::Listeners.begin(None);
+        probes.shutdown().await;
         let opened = open_listeners(&config, &parts, &app, peers, &readiness, &on_fatal).await;
         let (listeners, pid_file) = match opened.and_then(|listeners| Ok((listeners, write_pid_file(&config)?))) {
             Ok(opened) => opened,
@@ -121,6 +129,8 @@ impl Node {
         spawn_essential("opens keys", parts.key_loader.clone().run(), &background, &on_fatal);
         spawn_essential("tries the sealers", parts.key_loader.clone().watch(), &background, &on_fatal);
         start_import(&config, app.clone(), &readiness, &background);
+        let telling = starting::tell_until_ready(app.clone(), readiness.clone(), begun);
+        tokio::spawn(background.clone().run_until_cancelled_owned(telling));
         spawn_essential("reads key sources", sources.run(), &background, &on_fatal);
         let Listeners { clients, peer, metrics } = listeners;
         let mut tls: Vec<_> =
@@ -134,15 +144,7 @@ impl Node {
             let anchoring = audit.clone().anchor(cluster.clone(), settings.anchor_interval);
             spawn_essential("anchors the audit", anchoring, &background, &on_fatal);
         }
-        tracing::info!(
-            node = config.node.id,
-            name = config.node.name,
-            cluster = %config.cluster_id,
-            api = %config.api.listener.listen,
-            peers = %config.peer.listener.listen,
-            version = env!("CARGO_PKG_VERSION"),
-            "node started"
-        );
+        log_started(&config);
         Ok(Self {
             cluster,
             keyring: parts.keyring,
@@ -202,6 +204,18 @@ impl Node {
         }
         tracing::info!(milliseconds = begun.elapsed().as_millis(), "node stopped");
     }
+}
+
+fn log_started(config: &Config) {
+    tracing::info!(
+        node = config.node.id,
+        name = config.node.name,
+        cluster = %config.cluster_id,
+        api = %config.api.listener.listen,
+        peers = %config.peer.listener.listen,
+        version = env!("CARGO_PKG_VERSION"),
+        "node started"
+    );
 }
 
 fn write_pid_file(config: &Config) -> Result<Option<PidFile>> {

@@ -30,21 +30,39 @@ pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<
     let mut terminate = catch(SignalKind::terminate())?;
     let mut interrupt = catch(SignalKind::interrupt())?;
     let mut hangup = catch(SignalKind::hangup())?;
-    let node = Node::start(prepared, exit_on_fatal()).await?;
-    let mut parent_gone = pin!(stdin_end(stop_with_stdin));
-    let why = loop {
+    let mut asked_to_stop = pin!(async {
         tokio::select! {
-            _ = terminate.recv() => break "SIGTERM",
-            _ = interrupt.recv() => break "SIGINT",
-            () = &mut parent_gone => break "the supervisor is gone",
-            _ = hangup.recv() => node.reload_files().await,
+            _ = terminate.recv() => "SIGTERM",
+            _ = interrupt.recv() => "SIGINT",
+            () = stdin_end(stop_with_stdin) => "the supervisor is gone",
         }
+    });
+    let mut start = pin!(Node::start(prepared, exit_on_fatal()));
+    let (started, why) = tokio::select! {
+        started = &mut start => {
+            let node = started?;
+            loop {
+                tokio::select! {
+                    why = &mut asked_to_stop => break (Some(node), why),
+                    _ = hangup.recv() => node.reload_files().await,
+                }
+            }
+        }
+        why = &mut asked_to_stop => (None, why),
     };
     tracing::info!(why, "stopping");
-    if tokio::time::timeout(STOP_DEADLINE, node.stop()).await.is_err() {
+    let stop = async {
+        let node = match started {
+            Some(node) => node,
+            None => start.await?,
+        };
+        node.stop().await;
+        Ok(())
+    };
+    tokio::time::timeout(STOP_DEADLINE, stop).await.unwrap_or_else(|_| {
         tracing::warn!("the stop took too long and is cut; the log on disk is complete");
-    }
-    Ok(())
+        Ok(())
+    })
 }
 
 fn exit_on_fatal() -> OnFatal {

@@ -15,6 +15,7 @@ use consigner_base::error::{Context as _, Error, one_line};
 use consigner_rules::command::Checkpoint;
 use consigner_rules::state::{TooNew, TouchedKeys};
 use consigner_rules::{Change, State, codec};
+use consigner_storage::progress::Phase;
 use consigner_storage::snapshot_body;
 use consigner_storage::state::StateStore;
 use consigner_storage::{LogPosition, SnapshotStore};
@@ -230,6 +231,7 @@ impl StateMachine {
                 StorageIOError::apply(entry.log_id, &error)
             })?;
         }
+        Phase::Replay.step();
         crate::status::telemetry::changes(&changes);
         self.shared.index.send_replace(Some(raft_types::position(&entry.log_id)));
         Ok(answer)

@@ -14,6 +14,7 @@ use consigner_rules::state::CorruptRecord;
 use consigner_rules::{State, codec};
 use consigner_storage::identity::ARCHIVE;
 use consigner_storage::log::{Wal, WalOptions};
+use consigner_storage::progress::Phase;
 use consigner_storage::{
     Boot, DataDir, NodeIdentity, Opened, Outbox, PastMarker, RealDisk, SnapshotStore, StartFacts, StateStore,
     check_start, snapshot_body,
@@ -58,9 +59,18 @@ pub struct Recovered {
     pub rejoin_quorum: RejoinQuorum,
 }
 
+impl Recovered {
+    /// The committed entries that the loaded state lacks.
+    pub fn entries_to_replay(&self) -> u64 {
+        let committed = self.wal.committed().map_or(0, |committed| committed.index + 1);
+        committed.saturating_sub(self.applied_meta.applied.map_or(0, |applied| applied.index + 1))
+    }
+}
+
 /// Opens everything below `path` and checks it. Blocking: called before the node serves anything.
 pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOptions) -> Result<Recovered, Error> {
     let identity = NodeIdentity { node_id, cluster_id: cluster_id.0 };
+    Phase::Log.begin(None);
     let dir = DataDir::open(Arc::new(RealDisk), path, identity).context(DATA_DIR)?;
     let wal = dir.open_wal(options).context(LOG)?;
     let past = dir.past().context(DATA_DIR)?;
@@ -71,7 +81,9 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     if !empty {
         past.write().context("the file `past` cannot be written")?;
     }
+    Phase::Snapshots.begin(None);
     let snapshots = dir.open_snapshots().context(SNAPSHOTS)?;
+    Phase::StateStore.begin(None);
     let (store, base) = open_store(&dir, &wal, &snapshots)?;
     let facts = facts(&wal, &snapshots, base.as_ref().and_then(|(_, applied_meta)| applied_meta.applied.as_ref()));
     check_start(&facts).context("the data directory is inconsistent; replace this node")?;
@@ -81,6 +93,7 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     let (state, applied_meta) = match base {
         Some(base) => base,
         None => {
+            Phase::Rebuild.begin(None);
             let rebuilt = rebuild(&snapshots)?;
             metrics::counter!("consigner_state_rebuilds_total").increment(1);
             rebuilt
@@ -89,6 +102,7 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     let wal = Arc::new(wal);
     let snapshots = Arc::new(snapshots);
     let store = Arc::new(store);
+    Phase::Outbox.begin(None);
     let outbox =
         Arc::new(Outbox::open(Arc::clone(&store), &dir.path().join(ARCHIVE), cluster_id).context("outbox refused")?);
     let rejoin_quorum = rejoin_quorum(node_id, &applied_meta, &wal, dir.incarnation())?;

@@ -38,6 +38,7 @@ use crate::types::{Election, Member, Timing};
 use consigner_base::error::{Context as _, Error};
 use consigner_storage::LogPosition;
 use consigner_storage::log::WalOptions;
+use consigner_storage::progress::Phase;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use openraft::{Config, SnapshotPolicy};
@@ -84,6 +85,7 @@ impl Cluster {
             Links::new(me.clone(), options.peer_tls, incarnations(), Arc::clone(&rejoin.guard), &options.on_fatal);
         let log = LogStore::new(Arc::clone(&wal), Some(covered)).with_past(Arc::clone(&recovered.past));
         let network = Network::new(Arc::clone(&links), Arc::clone(&wal), Arc::clone(&rejoin.acked), log.flushed());
+        Phase::Replay.begin(Some(recovered.entries_to_replay()));
         let raft = Raft::new(options.node_id, config, network, log, machine).await.context("raft could not start")?;
         // While the rejoin guard is closed, openraft's own timers must not start an election either.
         raft.runtime_config().elect(rejoin.guard.is_open() && options.timing.election == Election::Builtin);

@@ -12,6 +12,7 @@ use super::key::{AuditKey, GROUP_READABLE};
 use super::line::{Body, RawLine, hash_of};
 use super::options::{AuditOptions, BATCH_BYTES};
 use crate::disk::Disk;
+use crate::progress::Phase;
 use crate::records::{ChainHead, Directory, FileError, FileWriter, numbered};
 
 /// The writer's initial state.
@@ -53,6 +54,7 @@ impl Scan {
         let mut scan = Self { number, ..Self::default() };
         for raw in LineReader::open(dir, number)? {
             let raw = raw?;
+            Phase::Audit.step();
             scan.lost += 1;
             if scan.damage.is_none() {
                 scan.damage = scan.add(&mut chain, &raw).err();

@@ -18,6 +18,7 @@ use super::segment::{self, FRAMES_START, SegmentHead};
 use super::tail::{self, Tail};
 use super::{WalError, index::Index};
 use crate::disk::{self, Disk, DiskFile, OpenMode, TEMPORARY_EXTENSION};
+use crate::progress::Phase;
 
 /// A file in the log directory from a failed write or fsync until the next start has rewritten the live segments.
 pub(super) const SUSPECT_MARK: &str = "suspect";
@@ -58,6 +59,7 @@ pub(crate) struct Recovered {
 /// Reads the log in `dir`; creates it when it is empty and `options.create` says so.
 pub(crate) fn recover(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Result<Recovered, WalError> {
     let numbers = prepare(disk, dir, options)?;
+    Phase::Log.begin(Some(numbers.len() as u64));
     let suspect = disk.exists(&dir.join(SUSPECT_MARK)).map_err(WalError::io("looking for the suspect mark"))?;
     let mut scan = Scan { replay: Replay::new(options), next: None, segments: VecDeque::new() };
     let mut end = None;
@@ -66,6 +68,7 @@ pub(crate) fn recover(disk: &dyn Disk, dir: &Path, options: &WalOptions) -> Resu
             return Err(WalError::Incomplete(format!("segment {} is missing", number.saturating_sub(1))));
         }
         end = Some(scan.segment(disk, dir, *number, place + 1 == numbers.len())?);
+        Phase::Log.step();
     }
     let (Some(end), Some(next)) = (end, scan.next) else {
         return Err(WalError::Incomplete(format!("no segment in {}", dir.display())));

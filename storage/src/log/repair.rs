@@ -9,6 +9,7 @@ use super::frame::SECTOR;
 use super::recover::{Recovered, SUSPECT_MARK, Segment, Torn};
 use super::{WalError, segment};
 use crate::disk::{self, Disk, OpenMode};
+use crate::progress::Phase;
 
 const TORN_EXTENSION: &str = "torn";
 /// Copies of torn tails to keep; each is at most one frame.
@@ -33,6 +34,7 @@ pub(crate) fn make_durable(disk: &dyn Disk, dir: &Path, log: &Recovered) -> Resu
         // The crash may have come between creating a segment and sealing its predecessor.
         let sealed = rewritten.and_then(|()| segment::seal(&*segment.file, segment.number, log.next.nonce));
         sealed.map_err(fail(segment.number))?;
+        Phase::Log.step();
     }
     if log.suspect {
         tracing::warn!(segments = count, "an earlier run met a failing disk: the live log was rewritten");

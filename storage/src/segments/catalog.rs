@@ -13,6 +13,7 @@ use super::info::SUFFIX;
 use super::ranges::Ranges;
 use super::segment::{Segment, whole_file_fault};
 use crate::disk::Disk;
+use crate::progress::Phase;
 use crate::records::Directory;
 
 #[derive(Default, Debug)]
@@ -31,6 +32,7 @@ impl Catalog {
     pub(crate) fn read(disk: &dyn Disk, dir: &Path, cluster_id: &ClusterId) -> Result<Self, SegmentError> {
         let mut catalog = Self::default();
         for name in &Directory::new(disk, dir).list(|name| name.ends_with(SUFFIX).then_some(name))? {
+            Phase::Outbox.step();
             match Segment::open(disk, dir, name, cluster_id) {
                 Ok(segment) => catalog.segments.push(Arc::new(segment)),
                 Err(SegmentError::Fault(fault)) => catalog.faults.push(fault),

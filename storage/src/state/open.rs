@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use super::{Loaded, Opened, StateError, StateStore, coverage, failed, keys, marker, outbox};
 use crate::disk::{self, Disk, RealDisk};
+use crate::progress::Phase;
 
 pub(super) fn sled_dir(dir: &Path) -> PathBuf {
     dir.join("sled")
@@ -88,6 +89,7 @@ fn read_all(db: &sled::Db) -> Result<Loaded, StateError> {
     for item in db.scan_prefix([keys::RECORD]) {
         let (key, value) = item.map_err(failed("reading"))?;
         records.push((key.get(1..).unwrap_or_default().to_vec(), value.to_vec()));
+        Phase::StateStore.step();
     }
     Ok(Loaded { records, meta, digest })
 }

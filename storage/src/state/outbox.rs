@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{MutexGuard, PoisonError};
 
 use super::{QUEUED_BYTES_MAX, StateError, StateStore, coverage, failed, keys};
+use crate::progress::Phase;
 use crate::segments::Ranges;
 
 impl StateStore {
@@ -155,6 +156,7 @@ pub(super) fn measure(db: &sled::Db) -> Result<(u64, u64), StateError> {
         let (_, value) = item.map_err(failed("reading the outbox"))?;
         rows += 1;
         bytes += value.len() as u64;
+        Phase::StateStore.step();
     }
     Ok((rows, bytes))
 }
@@ -176,6 +178,7 @@ pub(super) fn copy(old: &sled::Db, new: &StateStore) -> Result<Copied, StateErro
     let mut coverage = coverage::coverage(old)?;
     for item in old.scan_prefix([keys::OUTBOX]) {
         let (key, value) = item.map_err(failed("reading the outbox"))?;
+        Phase::StateStore.step();
         let Some(index) = keys::row_index(&key) else {
             whole = false;
             tracing::error!("a key of the old state store's outbox is damaged: whose row it was is not known");

@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 
 /// A node that is killed when the test ends.
-struct Node(Child);
+pub struct Node(pub Child);
 
 impl Drop for Node {
     fn drop(&mut self) {
@@ -19,7 +19,7 @@ impl Drop for Node {
     }
 }
 
-fn health(config: &Path, flags: &[&str]) -> (i32, String, String) {
+pub fn health(config: &Path, flags: &[&str]) -> (i32, String, String) {
     output(&[&["health", "--config", config.to_str().unwrap()], flags].concat())
 }
 

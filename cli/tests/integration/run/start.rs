@@ -1,0 +1,55 @@
+//! A start that hangs on a file tells where it is and ends; one that waits for its cluster goes on.
+
+use super::cluster_of_one;
+use super::container::{Node, health};
+use crate::common::{END, START, consigner, eventually};
+use std::path::Path;
+use std::process::Command;
+
+fn run(config: &Path, log: &Path, flags: &[&str]) -> Node {
+    let log = std::fs::File::create(log).unwrap();
+    Node(consigner().args(["run", "--config"]).arg(config).args(flags).stderr(log).spawn().unwrap())
+}
+
+fn until_logged(log: &Path, words: &str) {
+    eventually(words, START, || std::fs::read_to_string(log).unwrap().contains(words).then_some(()));
+}
+
+#[test]
+fn a_start_that_hangs_says_where_and_is_ended_but_not_one_that_waits_for_its_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    cluster_of_one(dir.path());
+    let config = dir.path().join("node1/config.yaml");
+    let log = dir.path().join("log");
+    // Opening a pipe that nobody writes blocks like a dead mount.
+    let pipe = dir.path().join("node1/data/snapshots/00000000000000000099.snapshot");
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+
+    let hung = run(&config, &log, &[]);
+    until_logged(&log, "starting: checking the snapshots");
+    let (code, _, said) = health(&config, &[]);
+    assert!(code == 1 && said.contains("not ready: the node is starting: checking the snapshots"), "{said}");
+    drop(hung);
+
+    let other = tempfile::tempdir().unwrap();
+    cluster_of_one(other.path());
+    std::fs::remove_dir_all(other.path().join("node1/data")).unwrap();
+    let other_config = other.path().join("node1/config.yaml");
+    let other_log = other.path().join("log");
+    let mut waiting = run(&other_config, &other_log, &["--node-start-timeout", "5s"]);
+    until_logged(&other_log, "not ready yet: ");
+
+    // A whole timeout passes for both.
+    let mut hung = run(&config, &log, &["--node-start-timeout", "5s"]);
+    assert_eq!(eventually("the end of the start", END, || hung.0.try_wait().unwrap()).code(), Some(1));
+    let said = std::fs::read_to_string(&log).unwrap();
+    for part in ["no progress for 5s while checking the snapshots", "data/snapshots", "node.start-timeout"] {
+        assert!(said.contains(part), "{part} in {said}");
+    }
+    assert_eq!(waiting.0.try_wait().unwrap(), None, "{}", std::fs::read_to_string(&other_log).unwrap());
+    assert_eq!(health(&other_config, &["--live"]).0, 0);
+
+    std::fs::remove_file(pipe).unwrap();
+    let _cured = run(&config, &log, &[]);
+    until_logged(&log, "node ready");
+}

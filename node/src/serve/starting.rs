@@ -1,0 +1,174 @@
+//! Tells how far a start has come, and ends one that hangs.
+//!
+//! The watchdog covers what precedes the listeners, which is local work. Peers and sealers are awaited afterwards, for
+//! any length of time: a restart brings neither back.
+
+use super::parts::OnFatal;
+use super::readiness::Readiness;
+use crate::config::{Config, ListenerName};
+use consigner_api::App;
+use consigner_base::error::{Context as _, Result};
+use consigner_net::{AddressRules, HttpListener, ListenerLimits, ListenerOptions, prometheus};
+use consigner_storage::progress::{Phase, Progress};
+use std::convert::Infallible;
+use std::net::{Ipv4Addr, Ipv6Addr};
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::time::{Duration, Instant};
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+/// How often the progress is looked at.
+const TICK: Duration = Duration::from_millis(100);
+
+/// The pause before the first line about a start, and between lines while it advances.
+const TELL_EVERY: Duration = Duration::from_secs(2);
+
+/// The pause between lines that say the same.
+const REPEAT_EVERY: Duration = Duration::from_secs(30);
+
+/// Watches a start until it is dropped.
+pub(super) struct Watchdog {
+    _running: mpsc::Sender<Infallible>,
+}
+
+impl Watchdog {
+    /// On a thread of its own, since what hangs may be a thread of the runtime.
+    pub(super) fn start(config: &Config, on_fatal: OnFatal) -> Result<Self> {
+        Phase::Audit.begin(None);
+        let (running, started) = mpsc::channel();
+        let mut stall = Stall { progress: Progress::now(), length: Duration::ZERO };
+        let timeout = config.node.start_timeout;
+        let data_dir = config.node.data_dir.clone();
+        let watch = move || {
+            let mut pace = Pace::new(Instant::now());
+            while started.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
+                let progress = Progress::now();
+                if stall.tick(progress) >= timeout {
+                    let cure = cure(progress.phase, &data_dir);
+                    return on_fatal(&format!(
+                        "the start has made no progress for {timeout:?} while {progress}; {cure}; if the disk is only \
+                         slow, raise node.start-timeout"
+                    ));
+                }
+                if pace.is_due(progress, Instant::now()) {
+                    tracing::info!("starting: {progress}");
+                }
+            }
+        };
+        std::thread::Builder::new().name("watchdog".to_owned()).spawn(watch).context("the watchdog cannot start")?;
+        Ok(Self { _running: running })
+    }
+}
+
+/// How long the progress has stood still. Ticks are counted, so the time of a frozen process or machine is not.
+struct Stall {
+    progress: Progress,
+    length: Duration,
+}
+
+impl Stall {
+    fn tick(&mut self, progress: Progress) -> Duration {
+        self.length = if progress == self.progress { self.length + TICK } else { Duration::ZERO };
+        self.progress = progress;
+        self.length
+    }
+}
+
+fn cure(phase: Phase, data_dir: &Path) -> String {
+    let check = |dir: &Path| format!("check the files, the mount and the disk of {}", dir.display());
+    match phase {
+        Phase::Audit => "check the files, the mount and the disk of the audit log (audit.dir)".to_owned(),
+        Phase::Log => check(&data_dir.join("log")),
+        Phase::Snapshots | Phase::Rebuild => check(&data_dir.join("snapshots")),
+        Phase::StateStore => format!(
+            "{}; if they are sound and the next start stops here too, move that directory away: it is rebuilt, and \
+             its rows for the archive come from the other members",
+            check(&data_dir.join("state"))
+        ),
+        Phase::Outbox | Phase::Replay | Phase::Listeners => check(data_dir),
+    }
+}
+
+/// Keeps the lines about a start readable: none for a quick one, and few that repeat.
+struct Pace<T> {
+    told: Option<T>,
+    at: Instant,
+}
+
+impl<T: PartialEq> Pace<T> {
+    const fn new(now: Instant) -> Self {
+        Self { told: None, at: now }
+    }
+
+    fn is_due(&mut self, news: T, now: Instant) -> bool {
+        let pause = if self.told.as_ref() == Some(&news) { REPEAT_EVERY } else { TELL_EVERY };
+        let is_due = now.duration_since(self.at) >= pause;
+        if is_due {
+            *self = Self { told: Some(news), at: now };
+        }
+        is_due
+    }
+}
+
+/// Answers the probes of the metrics listener with the progress, until the set is shut down.
+///
+/// On loopback only, because the policy, which may narrow who reaches that listener, is not loaded yet. If the port is
+/// taken, the real listener says so.
+pub(super) async fn answer_probes(config: &Config) -> JoinSet<usize> {
+    let mut serving = JoinSet::new();
+    let Some(metrics) = &config.metrics else { return serving };
+    let mut addr = metrics.listen;
+    if addr.ip().is_unspecified() {
+        addr.set_ip(if addr.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
+    }
+    let name = ListenerName::Metrics.to_string();
+    let options = ListenerOptions { name, addr, tls: None, limits: ListenerLimits::default() };
+    if addr.ip().is_loopback()
+        && let Ok(socket) = HttpListener::bind(options).await
+    {
+        let socket = socket.with_addresses(AddressRules::new(metrics.ip_allowlist.clone()));
+        let reason = || format!("the node is starting: {}", Progress::now());
+        let service = prometheus::unavailable(metrics.host_allowlist.clone(), reason);
+        serving.spawn(socket.serve(service, CancellationToken::new()));
+    }
+    serving
+}
+
+/// Logs what a node whose listeners are open waits for, until it is ready for the first time.
+pub(super) async fn tell_until_ready(app: Arc<App>, readiness: Readiness, begun: Instant) {
+    let key_loader = app.key_loader.clone();
+    let node_ready = readiness.for_api(move || key_loader.not_ready());
+    let mut pace = Pace::new(Instant::now());
+    while let Err(reason) = consigner_api::check_ready(&app, &node_ready) {
+        let keys = app.keyring.len();
+        if pace.is_due((reason.clone(), keys), Instant::now()) {
+            tracing::info!(keys, applied = app.cluster.status().applied_index, "not ready yet: {reason}");
+        }
+        tokio::time::sleep(TICK).await;
+    }
+    tracing::info!(keys = app.keyring.len(), milliseconds = begun.elapsed().as_millis(), "node ready");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_start_that_advances_never_stalls_however_long_it_takes() {
+        let replayed = |done| Progress { phase: Phase::Replay, done, total: Some(1_000) };
+        let mut stall = Stall { progress: replayed(0), length: Duration::ZERO };
+        let longest = (0..10_000).map(|tick| stall.tick(replayed(tick / 10))).max();
+        assert_eq!(longest, Some(TICK * 10));
+        assert_eq!(stall.tick(Progress { phase: Phase::Listeners, ..replayed(999) }), Duration::ZERO);
+    }
+
+    #[test]
+    fn news_is_told_every_two_seconds_and_the_same_every_thirty() {
+        let begun = Instant::now();
+        let mut pace = Pace::new(begun);
+        let mut is_due = |second: &u64| pace.is_due((*second).min(5), begun + Duration::from_secs(*second));
+        assert_eq!((0..70).filter(&mut is_due).collect::<Vec<_>>(), [2, 4, 6, 36, 66]);
+    }
+}

@@ -1,0 +1,87 @@
+//! How far this process has come in its start, for its log, its probes and its watchdog.
+//!
+//! Like the log and the metrics it is one for the process, so that the code that reads files needs no handle.
+
+use std::fmt;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+static NOW: Mutex<Progress> = Mutex::new(Progress { phase: Phase::Audit, done: 0, total: None });
+
+/// The phases of a start, in order. None of them waits for a peer or a service.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Phase {
+    /// Finds the intact end of the audit log; counts lines.
+    Audit,
+    /// Reads and syncs the Raft log; counts segments.
+    Log,
+    /// Checks the snapshots; counts files.
+    Snapshots,
+    /// Opens sled, and reads it or rescues its outbox; counts records and rows.
+    StateStore,
+    /// Loads the newest snapshot, after an unclean stop.
+    Rebuild,
+    /// Opens the outbox; counts segments.
+    Outbox,
+    /// Applies what was committed after the loaded state; counts entries.
+    Replay,
+    /// Binds the listeners.
+    Listeners,
+}
+
+/// A phase, and how much of it is done.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Progress {
+    /// The phase.
+    pub phase: Phase,
+    /// Its steps so far.
+    pub done: u64,
+    /// All its steps, if they are known.
+    pub total: Option<u64>,
+}
+
+impl Phase {
+    /// Makes this the current phase.
+    pub fn begin(self, total: Option<u64>) {
+        *lock() = Progress { phase: self, done: 0, total };
+    }
+
+    /// Counts a step, if this is the current phase.
+    pub fn step(self) {
+        let mut now = lock();
+        if now.phase == self {
+            now.done += 1;
+        }
+    }
+}
+
+impl Progress {
+    /// Where the start is.
+    #[must_use]
+    pub fn now() -> Self {
+        *lock()
+    }
+}
+
+impl fmt::Display for Progress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (phase, steps) = match self.phase {
+            Phase::Audit => ("checking the audit log", "lines"),
+            Phase::Log => ("reading the log", "segments"),
+            Phase::Snapshots => ("checking the snapshots", "files"),
+            Phase::StateStore => ("reading the state store", "records"),
+            Phase::Rebuild => ("loading the newest snapshot", "steps"),
+            Phase::Outbox => ("opening the outbox", "segments"),
+            Phase::Replay => ("replaying the log", "entries"),
+            Phase::Listeners => ("opening the listeners", "steps"),
+        };
+        match (self.done, self.total) {
+            (0, None | Some(0)) => f.write_str(phase),
+            (done, None) => write!(f, "{phase} ({steps}: {done})"),
+            (done, Some(total)) => write!(f, "{phase} ({steps}: {} of {total})", done.min(total)),
+        }
+    }
+}
+
+fn lock() -> MutexGuard<'static, Progress> {
+    NOW.lock().unwrap_or_else(PoisonError::into_inner)
+}
