@@ -1,10 +1,11 @@
 //! Web3Signer's slashing-protection database (Postgres, schema version 12), for migrating from it and back to it.
 //!
 //! [`read()`] takes one snapshot and reduces each validator's history, low watermarks included, to its maxima. Only
-//! [`moves`] writes. Other schema versions are refused, because they give the same tables other meanings.
+//! [`moves`] writes to it. Other schema versions are refused, because they give the same tables other meanings.
 
 mod error;
 pub mod moves;
+pub mod protection;
 mod read;
 
 use std::time::Duration;
