@@ -3,7 +3,10 @@
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
+use clap::builder::ArgPredicate;
+use consigner_devnet::bench::compare::{self, Others};
 use consigner_devnet::bench::{self, BenchOptions};
+use consigner_rules::SignBatch;
 use futures::FutureExt as _;
 use std::path::PathBuf;
 use tokio::runtime::Builder;
@@ -12,34 +15,56 @@ use tokio::runtime::Builder;
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
 pub struct BenchArgs {
-    /// Directory of a running `consigner dev`
+    /// Directory of a running `consigner dev`; a comparison starts its own cluster if none runs there
     #[arg(long, value_name = "DIR", default_value = "./consigner-dev")]
     dir: PathBuf,
-    /// Validators that take part [default: all that the cluster holds]
+    /// Validators that take part [default: all that the cluster holds; 10000 in one that a comparison starts]
     #[arg(long, value_name = "N")]
     validators: Option<usize>,
-    /// Slots to simulate, back to back
+    /// Slots to simulate, back to back; a comparison takes 48
     #[arg(long, value_name = "N", default_value_t = 8)]
+    #[arg(default_value_if("compare_postgres", "true", COMPARED_SLOTS))]
+    #[arg(default_value_if("against", ArgPredicate::IsPresent, COMPARED_SLOTS))]
     slots: u64,
     /// Give every attester a different head: the worst case for the signer
     #[arg(long)]
     distinct_roots: bool,
+    /// Ask for N keys in one request where many sign the same message; in a comparison, only in one column [default
+    /// there: 128]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=SignBatch::KEYS_MAX as i64))]
+    batch: Option<u16>,
     /// Concurrent requests per node
     #[arg(long, value_name = "N", default_value_t = 64, value_parser = clap::value_parser!(u16).range(1..=1000))]
     connections: u16,
-    /// Afterwards, kill the leader N times and measure the gap until the next signature
-    #[arg(long, value_name = "N", default_value_t = 0)]
-    kills: usize,
+    /// Afterwards, kill the leader N times and measure the gap until the next signature [default: 0; 10 in a cluster
+    /// that a comparison starts]
+    #[arg(long, value_name = "N")]
+    kills: Option<usize>,
+    /// Compare with Web3Signer's slashing transaction on a temporary Postgres, alone and with a synchronous standby
+    #[arg(long)]
+    compare_postgres: bool,
+    /// Compare with a temporary cluster of another consigner program, such as an earlier release
+    #[arg(long, value_name = "PROGRAM", value_parser = program)]
+    against: Option<PathBuf>,
     /// Print JSON for scripts
     #[arg(long)]
     json: bool,
 }
 
-const EXAMPLES: &str = "Example:
+/// Enough for a p99 that repeats.
+const COMPARED_SLOTS: &str = "48";
+
+const EXAMPLES: &str = "Examples:
+  consigner bench --compare-postgres --against ./consigner-old   (starts all it needs; prints a Markdown table)
   consigner dev --dir /tmp/c --validators 10000   (in another terminal, until it prints `ready`)
   consigner bench --dir /tmp/c --validators 10000 --slots 8 --kills 10
 
 Exit codes: 0 every request was signed, 1 nothing was measured, 3 some requests failed.";
+
+fn program(text: &str) -> Result<PathBuf, String> {
+    let path = std::path::absolute(text).ok().filter(|path| path.is_file());
+    path.ok_or_else(|| "no such file: give the path of a consigner program".to_owned())
+}
 
 /// Runs the command.
 pub fn main(args: BenchArgs) -> CommandResult {
@@ -53,18 +78,33 @@ async fn measure(args: BenchArgs) -> CommandResult {
         validators: args.validators,
         slots: args.slots,
         distinct_roots: args.distinct_roots,
+        batch: args.batch.map(usize::from),
         connections: args.connections.into(),
         kills: args.kills,
     };
+    if args.compare_postgres || args.against.is_some() {
+        let others = Others { postgres: args.compare_postgres, against: args.against };
+        let comparison = compare::run(&options, &others, output::complain).await?;
+        if args.json {
+            output::json(&comparison);
+        } else {
+            output::line(&comparison.markdown());
+        }
+        return Ok(exit(comparison.report.signatures, comparison.errors()));
+    }
     let report = bench::run(&options).await?;
     if args.json {
         output::json(&report);
     } else {
         output::line(&report.text());
     }
-    Ok(match (report.signatures, report.errors) {
+    Ok(exit(report.signatures, report.errors))
+}
+
+const fn exit(signatures: u64, errors: u64) -> Exit {
+    match (signatures, errors) {
         (0, _) => Exit::Failed,
         (_, 0) => Exit::Done,
         _ => Exit::Partly,
-    })
+    }
 }

@@ -119,6 +119,8 @@ fn what_makes_no_sense_is_refused() {
         "consigner policy token create --dir d --name n --role r --expires soon",
         "consigner policy token revoke --dir d",
         "consigner bench --connections 0",
+        "consigner bench --batch 0",
+        "consigner bench --against no-such-program",
     ] {
         let error = Cli::try_parse_from(line.split_whitespace()).expect_err(line);
         assert_eq!(error.exit_code(), 2, "{line}: {error}");

@@ -19,7 +19,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
     ("api", 3, &["base", "rules", "net", "keys", "raft"]),
     ("node", 4, &["base", "rules", "net", "keys", "storage", "raft", "api"]),
     ("connect", 2, &["base", "rules", "net"]),
-    ("devnet", 5, &["base", "rules", "net", "keys", "api", "node"]),
+    ("devnet", 5, &["base", "rules", "net", "keys", "storage", "api", "node"]),
     ("cli", 6, &["base", "rules", "net", "keys", "storage", "raft", "api", "node", "connect", "devnet"]),
     // The oracle stands outside the cluster and reads only what it answers.
     ("chaos-tests", 6, &["base", "rules", "net", "keys"]),

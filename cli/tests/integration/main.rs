@@ -15,6 +15,7 @@ mod postgres;
 mod archive;
 mod archive_cli;
 mod audit;
+mod bench;
 mod cluster;
 mod connect;
 mod dev;

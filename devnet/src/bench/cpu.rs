@@ -5,16 +5,19 @@ use consigner_keys::development::ReferenceSigner;
 use consigner_rules::Root;
 use rustix::time::{ClockId, clock_gettime};
 use std::collections::BTreeMap;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Interval between two looks at servers that finish their work.
 const SETTLE_STEP: Duration = Duration::from_millis(10);
 
-/// Servers that use less in one step are idle: heartbeats stay below it.
-const IDLE: Duration = Duration::from_micros(500);
+/// Servers that use less than this share of a core are idle: heartbeats stay below it.
+const IDLE: f64 = 0.2;
 
 /// Ends the wait for servers that are never idle.
-const SETTLE_STEPS_MAX: usize = 20;
+const SETTLE_STEPS_MAX: usize = 10;
+
+/// How the names of sled's threads begin. They write on a timer, long after the burst that caused it.
+const FLUSHERS: [&str; 2] = ["sled-io", "log flusher"];
 
 /// Plain signatures timed after each slot; their overall median is the baseline.
 const BASELINES_PER_SLOT: u8 = 16;
@@ -38,6 +41,8 @@ pub struct Meter {
     /// The most that the process can have used before the first reading.
     before: Duration,
     counted: Duration,
+    /// The part that [`FLUSHERS`] used, until it is taken.
+    flushing: Duration,
 }
 
 impl Meter {
@@ -46,19 +51,37 @@ impl Meter {
         let (at_least, threads) = read(pid, with_children)?;
         // Each field is rounded down.
         let before = at_least + ticks(TIME_FIELDS.len() as u64);
-        Ok(Self { pid, with_children, threads, before, counted: Duration::ZERO })
+        Ok(Self { pid, with_children, threads, before, counted: Duration::ZERO, flushing: Duration::ZERO })
     }
 
-    /// CPU time since the previous call. Fails if the process is gone.
+    /// CPU time since the previous call, without that of flushing. Fails if the process is gone.
     pub fn lap(&mut self) -> Result<Duration> {
         let (at_least, threads) = read(self.pid, self.with_children)?;
-        let grown =
-            |(tid, now): (&u32, &Duration)| now.saturating_sub(self.threads.get(tid).copied().unwrap_or_default());
-        let seen: Duration = threads.iter().map(grown).sum();
+        let mut seen = Duration::ZERO;
+        let mut flushing = Duration::ZERO;
+        for (tid, now) in &threads {
+            let grown = now.saturating_sub(self.threads.get(tid).copied().unwrap_or_default());
+            seen += grown;
+            if !grown.is_zero() && self.is_flusher(*tid) {
+                flushing += grown;
+            }
+        }
         let used = seen.max(at_least.saturating_sub(self.before).saturating_sub(self.counted));
         self.counted += used;
+        self.flushing += flushing;
         self.threads = threads;
-        Ok(used)
+        Ok(used - flushing)
+    }
+
+    /// CPU time for flushing the state store, since the previous call.
+    pub fn flushing(&mut self) -> Result<Duration> {
+        self.lap()?;
+        Ok(std::mem::take(&mut self.flushing))
+    }
+
+    fn is_flusher(&self, tid: u32) -> bool {
+        let name = std::fs::read_to_string(format!("/proc/{}/task/{tid}/comm", self.pid)).unwrap_or_default();
+        FLUSHERS.iter().any(|flusher| name.starts_with(flusher))
     }
 }
 
@@ -82,10 +105,11 @@ fn read(pid: u32, with_children: bool) -> Result<(Duration, BTreeMap<u32, Durati
 pub async fn settle(meters: &mut [Meter]) -> Result<Vec<Duration>> {
     let mut used = laps(meters)?;
     for _ in 0..SETTLE_STEPS_MAX {
+        let begun = Instant::now();
         tokio::time::sleep(SETTLE_STEP).await;
         let step = laps(meters)?;
         used.iter_mut().zip(&step).for_each(|(sum, more)| *sum += *more);
-        if step.iter().sum::<Duration>() < IDLE {
+        if step.iter().sum::<Duration>() < begun.elapsed().mul_f64(IDLE) {
             break;
         }
     }

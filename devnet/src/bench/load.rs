@@ -9,9 +9,11 @@ use consigner_api::client::Answer;
 use consigner_base::error::{self, one_line};
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};
-use consigner_rules::Signature;
+use consigner_rules::{PublicKey, Signature};
 use hdrhistogram::Histogram;
 use http::Method;
+use serde::Deserialize;
+use serde_json::json;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
@@ -19,6 +21,8 @@ use tokio::task::JoinSet;
 
 /// Largest latency recorded: one minute, in microseconds, at three significant digits.
 const LATENCY_MAX_US: u64 = 60_000_000;
+
+const BATCH_PATH: &str = "/api/v1/eth2/sign";
 
 /// The results of one duty's requests.
 #[derive(Debug, Clone)]
@@ -119,6 +123,24 @@ impl Load {
         burst
     }
 
+    /// Asks for one message from all keys, `size` keys to a request, and verifies the first signature. Each signature
+    /// has the latency of its request.
+    pub async fn batches(&self, chain: &Chain, keys: &[PublicKey], body: &Bytes, size: usize) -> Burst {
+        let message = String::from_utf8_lossy(body);
+        let request = |keys| format!(r#"{{"identifiers":{},"signing_request":{message}}}"#, json!(keys));
+        let (answers, mut burst) =
+            self.send(keys.chunks(size).map(|keys| (BATCH_PATH.into(), request(keys).into()))).await;
+        for (Timed { took, answer, .. }, keys) in answers.into_iter().zip(keys.chunks(size)) {
+            let results = answer.and_then(|answer| signatures(answer, keys));
+            for result in results.unwrap_or_else(|error| vec![Err(error); keys.len()]) {
+                burst.count(took, result);
+            }
+        }
+        let duties: Vec<Duty> = keys.iter().map(|key| Duty { public_key: *key, body: body.clone() }).collect();
+        burst.check_first(chain, &duties);
+        burst
+    }
+
     /// Posts each body to its path. Returns the answers in order, and a burst that has only its duration yet.
     async fn send(&self, requests: impl Iterator<Item = (String, Bytes)>) -> (Vec<Timed<Reply>>, Burst) {
         let requests: Vec<(String, Bytes)> = requests.collect();
@@ -148,6 +170,23 @@ fn signature(answer: &Answer) -> Result<Signature, String> {
         Ok(other) => Err(other.to_string()),
         Err(error) => Err(one_line(&error)),
     }
+}
+
+/// The result for one key of a batch.
+#[derive(Deserialize)]
+struct KeyResult {
+    identifier: PublicKey,
+    signature: Option<Signature>,
+    #[serde(default)]
+    error: serde_json::Value,
+}
+
+fn signatures(answer: Answer, keys: &[PublicKey]) -> Result<Vec<Result<Signature, String>>, String> {
+    let results: Vec<KeyResult> = answer.ok().and_then(|answer| answer.json()).map_err(|error| one_line(&error))?;
+    if !results.iter().map(|result| &result.identifier).eq(keys) {
+        return Err("the results of a batch are not those of its keys".to_owned());
+    }
+    Ok(results.into_iter().map(|result| result.signature.ok_or_else(|| result.error.to_string())).collect())
 }
 
 impl Burst {

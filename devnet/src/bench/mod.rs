@@ -7,6 +7,7 @@
 //! The nodes' CPU time is read from `/proc`. A plain BLS signature is timed between slots as a baseline, so that the
 //! ratio of the two is comparable across machines.
 
+pub mod compare;
 mod cpu;
 mod load;
 mod report;
@@ -36,10 +37,12 @@ pub struct BenchOptions {
     pub slots: u64,
     /// Whether every attester sees a different head.
     pub distinct_roots: bool,
+    /// Keys in a request, where many sign the same message. In a comparison: in its column for batches.
+    pub batch: Option<usize>,
     /// Concurrent requests per node.
     pub connections: usize,
-    /// How many times to kill the leader afterwards.
-    pub kills: usize,
+    /// How many times to kill the leader afterwards; `None`: only in a cluster that a comparison started.
+    pub kills: Option<usize>,
 }
 
 /// Nodes publish metrics every second; wait slightly longer to include the last one.
@@ -58,15 +61,17 @@ pub async fn run(options: &BenchOptions) -> Result<Report> {
     let leader = faults::leader(&deployment.admin()?).await?;
     let before = scrape::all(&deployment).await;
     cluster.warm_up(options.slots).await;
+    cluster.flushes().await?;
     let mut measured = Measured::default();
     let mut plain_us = Vec::new();
     for number in 0..options.slots {
-        cluster.play(Shape { distinct_roots: options.distinct_roots }, &mut measured).await?;
+        cluster.play(Shape { distinct_roots: options.distinct_roots, batch: options.batch }, &mut measured).await?;
         plain_us.extend(cpu::plain_signatures(number));
     }
+    measured.add_flushes(&cluster.flushes().await?, 1);
     tokio::time::sleep(METRICS_LAG).await;
     let after = scrape::all(&deployment).await;
     let counters = scrape::difference(&before, &after, leader);
-    let kills = Kills::of(cluster.kill_leaders(options.kills).await?);
+    let kills = Kills::of(cluster.kill_leaders(options.kills.unwrap_or(0)).await?);
     Ok(report::put_together(options, cluster.keys().len(), &measured, &plain_us, counters, kills))
 }

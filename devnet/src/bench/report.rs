@@ -18,6 +18,9 @@ pub struct Report {
     pub slots: u64,
     /// Whether every attester saw a different head.
     pub distinct_roots: bool,
+    /// Keys in a request, where many signed the same message; absent without batches.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub batch: Option<usize>,
     /// Concurrent requests per node.
     pub connections_per_node: usize,
     /// Signatures of all duties.
@@ -32,7 +35,7 @@ pub struct Report {
     pub node_cpu_us_per_signature: BTreeMap<u64, f64>,
     /// The sum over all nodes.
     pub cpu_us_per_signature: f64,
-    /// CPU microseconds per attestation, summed over all nodes from the start of each burst until they are idle.
+    /// CPU microseconds per attestation, summed over all nodes: the bursts and the work that they leave behind.
     pub cpu_us_per_attestation: f64,
     /// Median CPU time of one plain BLS signature, measured between the slots.
     pub plain_bls_us: f64,
@@ -131,6 +134,7 @@ pub(super) fn put_together(
         validators,
         slots: options.slots,
         distinct_roots: options.distinct_roots,
+        batch: options.batch,
         connections_per_node: options.connections,
         signatures,
         errors: duties.values().map(|duty| duty.errors).sum(),
@@ -174,11 +178,12 @@ impl Report {
     pub fn text(&self) -> String {
         let mut lines = vec![
             format!(
-                "{} validators, {} slots, {} roots, {} requests under way per node",
+                "{} validators, {} slots, {} roots, {} requests under way per node{}",
                 self.validators,
                 self.slots,
                 if self.distinct_roots { "distinct" } else { "shared" },
-                self.connections_per_node
+                self.connections_per_node,
+                self.batch.map(|size| format!(", batches of {size}")).unwrap_or_default()
             ),
             table(&["DUTY", "SIGNED", "ERRORS", "PER SECOND", "P50 MS", "P99 MS", "MAX MS"], &self.rows()),
             format!(

@@ -24,6 +24,9 @@ const SYNC_SHARE: u64 = 64;
 /// Aggregators per simulated slot; the protocol targets 16 per committee.
 const AGGREGATORS: usize = 16;
 
+/// sled flushes twice a second.
+const FLUSH_WAIT: Duration = Duration::from_millis(600);
+
 /// The duties, as the report names them.
 pub const DUTIES: [&str; 6] =
     ["block", "randao", "attestation", "sync_message", "selection_proof", "aggregate_and_proof"];
@@ -33,6 +36,8 @@ pub const DUTIES: [&str; 6] =
 pub struct Shape {
     /// Whether every attester sees a different head.
     pub distinct_roots: bool,
+    /// Keys in a request, where many sign the same message; `None`: no batches.
+    pub batch: Option<usize>,
 }
 
 /// The raw measurements.
@@ -44,6 +49,8 @@ pub struct Measured {
     pub cpu: BTreeMap<u64, Duration>,
     /// CPU time of all servers for the attestations alone.
     pub attestation_cpu: Duration,
+    /// The p99 of each slot's attestations.
+    pub slot_p99_us: Vec<f64>,
 }
 
 impl Measured {
@@ -51,6 +58,17 @@ impl Measured {
     pub fn add_attestations(&mut self, tally: &Tally, cpu: &[Duration]) {
         self.add("attestation", tally);
         self.attestation_cpu += cpu.iter().sum::<Duration>();
+        if !tally.latency.is_empty() {
+            self.slot_p99_us.push(tally.latency.value_at_quantile(0.99) as f64);
+        }
+    }
+
+    /// Adds one of `parts` equal parts of [`Cluster::flushes`]. Nearly all that nodes store is attestations.
+    pub fn add_flushes(&mut self, flushes: &BTreeMap<u64, Duration>, parts: u32) {
+        for (id, used) in flushes {
+            *self.cpu.entry(*id).or_default() += *used / parts;
+            self.attestation_cpu += *used / parts;
+        }
     }
 
     fn add(&mut self, duty: &'static str, tally: &Tally) {
@@ -122,7 +140,7 @@ impl Cluster {
         let number = self.played;
         self.played += 1;
         let slot = self.slot(number);
-        // What the nodes did between slots is no part of either.
+        // Heartbeats between slots do not count.
         laps(&mut self.meters)?;
 
         let proposer = [self.keys[usize::try_from(number).unwrap_or(0) % self.keys.len()]];
@@ -137,16 +155,22 @@ impl Cluster {
         let attestations = if shape.distinct_roots {
             self.each(&attesters, attestation).await
         } else {
-            self.all(&attesters, &attestation(0)).await
+            self.all(&attesters, &attestation(0), shape).await
         };
         let cpu = self.settle(measured).await?;
         measured.add_attestations(&attestations.tally, &cpu);
 
         let committee = self.share(number, SYNC_SHARE);
-        measured.add("sync_message", &self.all(&committee, &self.chain.sync_message(slot, 1)).await.tally);
-        self.aggregate(slot, &attesters[..attesters.len().min(AGGREGATORS)], measured).await;
+        measured.add("sync_message", &self.all(&committee, &self.chain.sync_message(slot, 1), shape).await.tally);
+        self.aggregate(slot, &attesters[..attesters.len().min(AGGREGATORS)], shape, measured).await;
         self.settle(measured).await?;
         Ok(())
+    }
+
+    /// Waits for the next flush, and returns the CPU time of each node's flushes since the previous call.
+    pub async fn flushes(&mut self) -> Result<BTreeMap<u64, Duration>> {
+        tokio::time::sleep(FLUSH_WAIT).await;
+        self.node_ids.iter().zip(&mut self.meters).map(|(id, meter)| Ok((*id, meter.flushing()?))).collect()
     }
 
     /// Kills the leader so many times, and returns the gap until the next signature after each.
@@ -170,8 +194,8 @@ impl Cluster {
         Ok(gaps)
     }
 
-    async fn aggregate(&self, slot: Slot, aggregators: &[PublicKey], measured: &mut Measured) {
-        let proofs = self.all(aggregators, &self.chain.selection_proof(slot)).await;
+    async fn aggregate(&self, slot: Slot, aggregators: &[PublicKey], shape: Shape, measured: &mut Measured) {
+        let proofs = self.all(aggregators, &self.chain.selection_proof(slot), shape).await;
         measured.add("selection_proof", &proofs.tally);
         let aggregate = |position: usize| {
             let proof = proofs.signatures[position].unwrap_or(Signature([0; 96]));
@@ -186,8 +210,11 @@ impl Cluster {
     }
 
     /// All validators sign the same message.
-    async fn all(&self, keys: &[PublicKey], body: &Bytes) -> Burst {
-        self.each(keys, |_| body.clone()).await
+    async fn all(&self, keys: &[PublicKey], body: &Bytes, shape: Shape) -> Burst {
+        match shape.batch {
+            Some(size) => self.load.batches(&self.chain, keys, body, size).await,
+            None => self.each(keys, |_| body.clone()).await,
+        }
     }
 
     async fn settle(&mut self, measured: &mut Measured) -> Result<Vec<Duration>> {

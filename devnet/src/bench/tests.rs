@@ -46,3 +46,17 @@ fn the_cpu_time_of_a_thread_that_has_exited_is_counted() {
     let counted = meter.lap().unwrap();
     assert!(counted >= WORK - Duration::from_millis(80), "{counted:?}");
 }
+
+#[test]
+fn flushing_is_counted_whenever_it_happens() {
+    let mut meter = Meter::start(std::process::id(), false).unwrap();
+    let flush = move || {
+        while Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap() < Duration::from_millis(40) {}
+        meter.lap().unwrap();
+        meter
+    };
+    let mut meter = std::thread::Builder::new().name("sled-io-0".into()).spawn(flush).unwrap().join().unwrap();
+    // The time of a running thread lags by a tick.
+    assert!(meter.flushing().unwrap() >= Duration::from_millis(30));
+    assert_eq!(meter.flushing().unwrap(), Duration::ZERO);
+}

@@ -1,0 +1,120 @@
+//! `consigner bench` beside a real Postgres and beside another program.
+
+use crate::common::{Dev, START, STOP, consigner, deployment, eventually, free_base_port, output};
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+const PROGRAM: &str = env!("CARGO_BIN_EXE_consigner");
+
+/// `consigner bench` where no cluster runs.
+fn bench(empty: &Path, arguments: &[&str]) -> Command {
+    let mut command = consigner();
+    command.arg("bench").args(arguments).current_dir(empty).stdout(Stdio::piped()).stderr(Stdio::piped());
+    command
+}
+
+/// The temporary directory, from the line that says what is started in it.
+fn scratch(progress: &str) -> String {
+    let path = progress.split_whitespace().find(|word| word.contains("/consigner-bench-")).expect(progress);
+    path.strip_suffix("/cluster").or_else(|| path.strip_suffix("/against")).unwrap().to_owned()
+}
+
+/// The command lines that name this directory.
+fn processes_in(dir: &str) -> Vec<String> {
+    let all = std::fs::read_dir("/proc").unwrap().flatten();
+    let lines = all.filter_map(|entry| std::fs::read_to_string(entry.path().join("cmdline")).ok());
+    lines.filter(|line| line.contains(dir)).collect()
+}
+
+fn assert_nothing_is_left(dir: &str) {
+    assert_eq!(processes_in(dir), Vec::<String>::new());
+    assert!(!Path::new(dir).exists(), "{dir}");
+}
+
+/// The run itself fails unless Postgres refuses a double vote and both kinds of surround vote.
+#[test]
+#[expect(clippy::print_stderr, reason = "what is skipped must be seen")]
+fn one_command_compares_with_postgres_and_leaves_nothing() {
+    let empty = tempfile::tempdir().unwrap();
+    let arguments = ["--compare-postgres", "--validators", "128", "--slots", "2", "--kills", "0", "--json"];
+    // Settings for the user's own databases must not reach these.
+    let ended = bench(empty.path(), &arguments).env("PGSSLMODE", "require").output().unwrap();
+    let progress = String::from_utf8(ended.stderr).unwrap();
+    if progress.contains("needs initdb") || progress.contains("built without Postgres") {
+        assert_eq!(ended.status.code(), Some(1));
+        return eprintln!("SKIPPED: {progress}");
+    }
+    let report: Value = serde_json::from_slice(&ended.stdout).expect(&progress);
+    let columns = report["comparison"]["columns"].as_array().unwrap();
+    assert_eq!(report["duties"]["attestation"], columns[0]["attestation"], "the fields of the plain benchmark stay");
+    let names: Vec<&str> = columns.iter().map(|column| column["name"].as_str().unwrap()).collect();
+    assert_eq!(names, ["one_head", "distinct_roots", "batches", "postgres", "postgres_standby"]);
+    for column in columns {
+        // Three nodes on a busy machine may lose their leader for a moment, and the benchmark repeats nothing.
+        let count = |field: &str| column["attestation"][field].as_u64().unwrap();
+        assert_eq!(count("count") + count("errors"), 8, "{column}");
+        assert!(!column["first_error"].to_string().contains("412 "), "{column}");
+        assert!(count("count") == 0 || column["attestation_ratio"].as_f64().unwrap() > 0.0, "{column}");
+    }
+    assert_eq!(columns[4]["attestation"]["count"], 8);
+    let failed = columns.iter().any(|column| column["errors"] != 0);
+    assert_eq!(ended.status.code(), Some(if failed { 3 } else { 0 }), "{progress}");
+    assert_nothing_is_left(&scratch(&progress));
+    assert_eq!(std::fs::read_dir(empty.path()).unwrap().count(), 0);
+}
+
+#[test]
+fn a_running_cluster_is_measured_alone_and_beside_another_program() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_base_port(1).to_string();
+    let mut dev = Dev::start(dir.path(), &["--base-port", &port, "--nodes", "1", "--validators", "96"]);
+    dev.until_ready();
+    let before = deployment(dir.path());
+    let bench = ["bench", "--dir", dir.path().to_str().unwrap(), "--slots", "2"];
+
+    let (code, json, complaints) = output(&[&bench[..], &["--batch", "2", "--json"]].concat());
+    assert_eq!(code, 0, "{json}{complaints}");
+    let report: Value = serde_json::from_str(&json).unwrap();
+    assert_eq!(report["duties"]["attestation"]["count"], 6);
+    assert_eq!(report["batch"], 2);
+
+    let (code, table, progress) = output(&[&bench[..], &["--against", PROGRAM]].concat());
+    assert_eq!(code, 0, "{table}{progress}");
+    assert!(table.starts_with("96 validators, 2 slots, 1 nodes"), "{table}");
+    assert!(table.contains("| `consigner` |\n|---|") && table.contains("of its attestation p99"), "{table}");
+    assert_nothing_is_left(&scratch(&progress));
+    assert_eq!(deployment(dir.path()), before, "no node was killed");
+
+    let other = dir.path().join("other");
+    std::fs::write(&other, "#!/bin/sh\necho no such command\nexit 2\n").unwrap();
+    std::fs::set_permissions(&other, std::fs::Permissions::from_mode(0o755)).unwrap();
+    let (code, _, progress) = output(&[&bench[..], &["--against", other.to_str().unwrap()]].concat());
+    assert_eq!(code, 1);
+    assert!(progress.contains("ended with exit status: 2: no such command"), "{progress}");
+    assert_nothing_is_left(&scratch(&progress));
+}
+
+#[test]
+fn no_server_outlives_a_comparison_that_is_interrupted_or_killed() {
+    for signal in [Signal::INT, Signal::KILL] {
+        let dir = tempfile::tempdir().unwrap();
+        let log = dir.path().join("progress");
+        let mut command = bench(dir.path(), &["--against", PROGRAM, "--validators", "4", "--slots", "1000000"]);
+        let mut running = command.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap();
+        let line = || std::fs::read_to_string(&log).ok().filter(|progress| progress.ends_with('\n'));
+        let scratch = scratch(&eventually("the first line", START, line));
+        eventually("the nodes", START, || (processes_in(&scratch).len() > 3).then_some(()));
+        kill_process(Pid::from_child(&running), signal).unwrap();
+        let status = running.wait().unwrap();
+        if signal == Signal::KILL {
+            eventually("the end of the servers", STOP, || processes_in(&scratch).is_empty().then_some(()));
+            std::fs::remove_dir_all(&scratch).unwrap();
+        } else {
+            assert_eq!(status.code(), Some(1));
+            assert_nothing_is_left(&scratch);
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! Sends the attestations of slots to the slashing check of a usual signer.
+
+use super::scratch::Scratch;
+use super::server::Installation;
+use crate::bench::cpu::{Meter, settle};
+use crate::bench::load::{Tally, Timed, concurrently};
+use crate::bench::slot::{Measured, SLOTS_PER_ROUND, share};
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
+use consigner_storage::web3signer::protection::{self, Attestation, Protection, Verdict};
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Mutex;
+
+/// The target epochs that every validator has voted for. Each check reads them all, and Web3Signer keeps 250 or more,
+/// so this favours Postgres.
+pub const HISTORY: Range<i64> = 400_000..400_032;
+
+/// The most connections; requests beyond them wait, as in a signer's pool.
+const POOL_MAX: usize = 64;
+
+/// A primary that has lost its standby never answers.
+const BURST_TIMEOUT: Duration = Duration::from_secs(120);
+
+/// A database under load.
+pub struct Database {
+    pool: Arc<[Mutex<Protection>]>,
+    validators: usize,
+    in_flight: usize,
+    /// Slots so far.
+    played: u64,
+    meters: Vec<Meter>,
+}
+
+impl Database {
+    /// Starts a server with a history, and its standby if `synchronous`. Fails unless it refuses slashable votes.
+    pub async fn start(
+        installation: &Installation,
+        scratch: &mut Scratch,
+        synchronous: bool,
+        validators: usize,
+        in_flight: usize,
+    ) -> Result<Self> {
+        let primary = installation.start(scratch, synchronous).await?;
+        // One more, for the slashable votes.
+        let spare = i32::try_from(validators)?;
+        protection::create(&primary.db, spare + 1, &HISTORY).await?;
+        let mut meters = vec![Meter::start(primary.pid, true)?];
+        if synchronous {
+            meters.push(Meter::start(installation.start_standby(scratch, &primary).await?, true)?);
+        }
+        check_refusals(&mut Protection::connect(&primary.db).await?, spare).await?;
+        let mut pool = Vec::new();
+        // No connection is left cold by a small burst.
+        for _ in 0..in_flight.min(POOL_MAX).min(share(validators, 0, SLOTS_PER_ROUND).count()) {
+            pool.push(Mutex::new(Protection::connect(&primary.db).await?));
+        }
+        Ok(Self { pool: pool.into(), validators, in_flight, played: 0, meters })
+    }
+
+    /// The size of the pool.
+    pub fn connections(&self) -> usize {
+        self.pool.len()
+    }
+
+    /// Runs the attestations of the next slot. Any failure ends the comparison.
+    pub async fn play(&mut self, measured: &mut Measured) -> Result<()> {
+        let target = HISTORY.end + i64::try_from(self.played / SLOTS_PER_ROUND)?;
+        let root = [self.played.to_le_bytes()[0]; 32];
+        let vote = |position| Ok(Attestation { validator: i32::try_from(position)?, source: target - 1, target, root });
+        let votes = share(self.validators, self.played, SLOTS_PER_ROUND).map(vote).collect::<Result<Vec<_>>>()?;
+        self.played += 1;
+        let count = votes.len();
+        let pool = self.pool.clone();
+        let attest = move |worker: usize, job: usize| {
+            let pool = pool.clone();
+            let vote = votes[job];
+            async move { pool[worker % pool.len()].lock().await.attest(&vote).await }
+        };
+        let burst = tokio::time::timeout(BURST_TIMEOUT, concurrently(self.in_flight, count, attest)).await;
+        let (answers, elapsed) = burst.context("Postgres does not answer")?;
+        // With the time since the previous slot: an idle Postgres only writes what that left behind.
+        let cpu = settle(&mut self.meters).await?;
+        let mut tally = Tally { elapsed, ..Tally::default() };
+        for Timed { took, answer, .. } in answers {
+            let verdict = answer.context("Postgres")?;
+            if verdict != Verdict::Allowed {
+                bail!("Postgres refused a harmless vote: {verdict:?}");
+            }
+            tally.count(took, Ok(()));
+        }
+        measured.add_attestations(&tally, &cpu);
+        Ok(())
+    }
+}
+
+/// A check that refuses nothing would be cheap, so every run proves that this one does.
+async fn check_refusals(protection: &mut Protection, validator: i32) -> Result<()> {
+    let Range { start, end } = HISTORY;
+    for (source, target, head, expected) in [
+        (end, end + 4, 1, Verdict::Allowed),
+        (end, end + 4, 1, Verdict::Allowed),
+        (end, end + 4, 2, Verdict::DoubleVote),
+        (end + 1, end + 2, 1, Verdict::Surrounded),
+        (start, end, 1, Verdict::Surrounds),
+        (start - 2, start - 1, 1, Verdict::OutOfRange),
+    ] {
+        let verdict = protection.attest(&Attestation { validator, source, target, root: [head; 32] }).await?;
+        if verdict != expected {
+            bail!("Postgres judged the vote from epoch {source} to {target} as {verdict:?}, not {expected:?}");
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,179 @@
+//! The temporary directory of a comparison and the processes that run in it.
+
+use crate::faults::{POLL, signal_pid};
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error, Result};
+use rustix::process::{Signal, geteuid};
+use std::fs::{File, Permissions};
+use std::net::{Ipv4Addr, TcpListener};
+use std::os::unix::fs::PermissionsExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+use tempfile::TempDir;
+use tokio::process::{Child, Command};
+
+/// `statfs` types of tmpfs and ramfs, where fsync does nothing.
+const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+
+/// Enough for 100,000 validators on a busy machine.
+const START_TIMEOUT: Duration = Duration::from_secs(900);
+
+/// A process that takes longer to stop is killed.
+const STOP_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// Below the ports that Linux gives to outgoing connections.
+const PORTS: std::ops::Range<u16> = 20_000..32_000;
+
+/// How much of its output explains why a process ended.
+const LAST_LINES: usize = 3;
+
+/// Owns what [`Scratch::close`] removes, so that a measurement can be cancelled at any point.
+#[derive(Debug)]
+pub struct Scratch {
+    dir: TempDir,
+    processes: Vec<Process>,
+}
+
+/// A child in a process group of its own, which Ctrl-C does not reach.
+#[derive(Debug)]
+pub struct Process {
+    name: String,
+    child: Child,
+    log: PathBuf,
+    stop: Signal,
+    /// Stops the child if this program is killed: it waits for the end of a pipe that only we hold.
+    guard: Option<Child>,
+}
+
+impl Scratch {
+    /// Creates the directory in `TMPDIR`, or in `/var/tmp` if that suits a database better.
+    pub fn create() -> Result<Self> {
+        let parent = std::path::absolute(std::env::temp_dir())?;
+        let parent = match Path::new("/var/tmp") {
+            other if parent.is_dir() && !suits(&parent) && suits(other) => other.to_owned(),
+            _ => parent,
+        };
+        let made = tempfile::Builder::new().prefix("consigner-bench-").tempdir_in(&parent);
+        let dir = made.with_context(|| format!("no directory can be made in {} (set TMPDIR)", parent.display()))?;
+        // Under root, Postgres runs as another user.
+        std::fs::set_permissions(dir.path(), Permissions::from_mode(0o711))?;
+        Ok(Self { dir, processes: Vec::new() })
+    }
+
+    /// The directory.
+    pub fn path(&self) -> &Path {
+        self.dir.path()
+    }
+
+    /// Starts a process whose output goes to a file, and which `stop` ends with all its children.
+    pub fn spawn(&mut self, mut command: Command, stop: Signal) -> Result<&mut Process> {
+        let name = Path::new(command.as_std().get_program()).display().to_string();
+        let number = self.processes.len();
+        let log = self.path().join(format!("{number}.log"));
+        let file = File::create(&log).with_context(|| format!("{} cannot be written", log.display()))?;
+        command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file).process_group(0);
+        let child = command.spawn().with_context(|| format!("{name} cannot be started"))?;
+        let guard = child.id().and_then(|pid| guard(pid, stop));
+        self.processes.push(Process { name, child, log, stop, guard });
+        Ok(&mut self.processes[number])
+    }
+
+    /// Stops all processes and removes the directory.
+    pub async fn close(mut self) -> Result<()> {
+        self.processes.iter().for_each(|process| process.signal(process.stop));
+        for process in &mut self.processes {
+            if tokio::time::timeout(STOP_TIMEOUT, process.wait()).await.is_err() {
+                process.signal(Signal::KILL);
+                let _reaped = process.wait().await;
+            }
+        }
+        let path = self.path().to_owned();
+        self.dir.close().with_context(|| format!("{} cannot be removed", path.display()))
+    }
+}
+
+impl Process {
+    /// Its process id, until it has ended.
+    pub fn pid(&self) -> Option<u32> {
+        self.child.id()
+    }
+
+    /// What it has printed so far.
+    pub fn output(&self) -> String {
+        String::from_utf8_lossy(&std::fs::read(&self.log).unwrap_or_default()).into_owned()
+    }
+
+    /// Waits for its end.
+    pub async fn wait(&mut self) -> std::io::Result<ExitStatus> {
+        let status = self.child.wait().await;
+        // The id may now go to another process.
+        if let Some(mut guard) = self.guard.take() {
+            guard.kill().await?;
+        }
+        status
+    }
+
+    /// Waits until a server is ready. Fails if it ends first.
+    pub async fn until(&mut self, is_ready: impl AsyncFn(&Self) -> bool) -> Result<()> {
+        let begun = Instant::now();
+        while !is_ready(self).await {
+            if self.child.try_wait()?.is_some() {
+                let status = self.wait().await?;
+                return Err(self.failure(&format!("ended with {status}")));
+            }
+            if begun.elapsed() > START_TIMEOUT {
+                return Err(self.failure(&format!("was not ready within {} s", START_TIMEOUT.as_secs())));
+            }
+            tokio::time::sleep(POLL).await;
+        }
+        Ok(())
+    }
+
+    /// An error that quotes its last lines.
+    pub fn failure(&self, what: &str) -> Error {
+        let output = self.output();
+        let lines: Vec<&str> = output.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
+        match &lines[lines.len().saturating_sub(LAST_LINES)..] {
+            [] => Error::new(format!("{} {what}, and printed nothing", self.name)),
+            last => Error::new(format!("{} {what}: {}", self.name, last.join("; ").replace(char::is_control, " "))),
+        }
+    }
+
+    fn signal(&self, signal: Signal) {
+        if let Some(pid) = self.pid() {
+            signal_pid(pid, signal);
+        }
+    }
+}
+
+/// `None` on a machine without a shell.
+fn guard(pid: u32, stop: Signal) -> Option<Child> {
+    let mut shell = Command::new("/bin/sh");
+    shell.arg("-c").arg(format!("read -r _; kill -{} {pid}", stop.as_raw()));
+    shell.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).process_group(0).spawn().ok()
+}
+
+/// Whether fsync in this directory reaches no disk.
+pub fn is_in_memory(dir: &Path) -> bool {
+    rustix::fs::statfs(dir).is_ok_and(|fs| IN_MEMORY.contains(&(fs.f_type as u32)))
+}
+
+/// Whether a directory is on a disk, and the user of Postgres can reach it.
+fn suits(dir: &Path) -> bool {
+    let is_open = |dir: &Path| dir.metadata().is_ok_and(|found| found.permissions().mode() & 0o001 != 0);
+    let is_reached = dir.canonicalize().is_ok_and(|dir| !geteuid().is_root() || dir.ancestors().all(is_open));
+    is_reached && !is_in_memory(dir) && rustix::fs::access(dir, rustix::fs::Access::WRITE_OK).is_ok()
+}
+
+/// The first of `count` consecutive ports that are free on loopback now.
+pub fn free_ports(count: u16) -> Result<u16> {
+    for _ in 0..100 {
+        let random = getrandom::u32().map_err(std::io::Error::from)? as u16;
+        let first = PORTS.start + random % (PORTS.end - PORTS.start);
+        if (first..first + count).all(|port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).is_ok()) {
+            return Ok(first);
+        }
+    }
+    bail!("127.0.0.1 has no {count} free ports in a row between {} and {}", PORTS.start, PORTS.end);
+}
