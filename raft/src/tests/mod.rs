@@ -1,3 +1,4 @@
 //! Tests that span the crate.
 
 pub mod simulation;
+mod year;

@@ -47,7 +47,7 @@ pub(super) const NODE: &[Key] = &[
     required("node.name", Name, "This node's name, which is the common name of its peer certificate."),
     required("node.data-dir", Path, "Directory for the log, the state and snapshots."),
     optional("node.pid-file", Path, "File that holds the process id while the node runs."),
-    defaulted("node.start-timeout", Duration, "2m", "How long a start may make no progress before the node exits."),
+    defaulted("node.start-timeout", Duration, "120s", "How long a start may make no progress before the node exits."),
     required("cluster.id", ClusterId, "Random id of the cluster, the same on all nodes."),
     optional("cluster.join-token-file", Path, "File with the one-time token that lets this node join a cluster."),
     defaulted("network", Network, "mainnet", "Network whose fork schedule and genesis apply."),
