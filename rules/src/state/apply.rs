@@ -37,7 +37,7 @@ pub(super) struct Step<'a> {
     pub(super) changes: Vec<Change>,
     pub(super) touched: TouchedKeys,
     pub(super) admission_changed: bool,
-    /// Pending store writes; `None` deletes the record.
+    /// The records that changed; `None` for one that was removed.
     records: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 

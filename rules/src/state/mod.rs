@@ -1,5 +1,5 @@
-//! The replicated state. Applying a committed [`CommandBatch`] yields [`Applied`]: outcomes, changes and the records to
-//! persist.
+//! The replicated state. Applying a committed [`CommandBatch`] yields [`Applied`]: outcomes, changes and the records that
+//! changed.
 //!
 //! This is the only place where slashing verdicts are reached. It uses no I/O, clocks, randomness or logging, so the
 //! same state and batch give the same result on every node.
@@ -135,7 +135,7 @@ pub struct Applied {
     pub touched: TouchedKeys,
     /// Whether the policy, its version or the tokens changed, so that admission must be updated.
     pub admission_changed: bool,
-    /// The records to persist or to remove, each once, with its content after the batch.
+    /// The records that changed or were removed, each once, with its content after the batch.
     pub records: Vec<RecordWrite>,
 }
 
