@@ -1,15 +1,20 @@
-//! Caches signing roots that were hashed to the curve.
+//! Remembers what is known of recent signing roots: their curve points and, for those that many keys sign, tables.
 //!
-//! The attesters of a slot share one root. The first hashes it, and those that arrive meanwhile wait for the result.
+//! The attesters of a slot share one root. The first computes, and those that arrive meanwhile wait for the result.
 
-use crate::bls::{HashedRoot, hash_to_curve};
-use consigner_rules::Root;
+use crate::bls::{HashedRoot, SecretKey, Table, hash_to_curve, sign_by_table, sign_hashed};
+use consigner_rules::{Root, Signature};
 use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// Roots cached by default. A slot has about a dozen shared roots (attestations, sync committee, selection proofs,
-/// randao) among unique ones (aggregates); 256 entries, 100 KiB, keep the shared ones through a burst of unique ones.
-pub(crate) const HASHED_ROOTS_DEFAULT: usize = 256;
+/// Roots cached by default, in at most 4 MiB. A slot has a few shared roots (attestations, sync committee, selection
+/// proofs) among unique ones (aggregates). It takes 64 unique ones in a row to push a shared one out, and computing it
+/// again costs as much as two of them.
+pub(crate) const HASHED_ROOTS_DEFAULT: usize = 64;
+
+/// A root gets its table with this signature: about as many pay for it.
+const TABLE_FROM: usize = 3;
 
 pub(crate) struct RootCache {
     recent: Mutex<Recent>,
@@ -23,8 +28,16 @@ struct Recent {
 }
 
 struct Entry {
-    point: Arc<OnceLock<HashedRoot>>,
+    known: Arc<Known>,
     last_use: u64,
+}
+
+/// Computed outside the cache's mutex, so that other roots do not wait.
+#[derive(Default)]
+struct Known {
+    point: OnceLock<HashedRoot>,
+    signatures: AtomicUsize,
+    table: OnceLock<Table>,
 }
 
 impl RootCache {
@@ -32,9 +45,14 @@ impl RootCache {
         Self { recent: Mutex::new(Recent::default()), limit: limit.max(1) }
     }
 
-    /// The root hashed to the curve, from the cache or computed now.
-    pub(crate) fn hashed(&self, root: &Root) -> HashedRoot {
-        self.hashed_by(root, hash_to_curve)
+    /// Signs the root with each secret, in order.
+    pub(crate) fn sign(&self, root: &Root, secrets: &[SecretKey]) -> Vec<Signature> {
+        let known = self.known(root);
+        let point = known.point.get_or_init(|| hash_to_curve(root));
+        if known.signatures.fetch_add(secrets.len(), Ordering::Relaxed) + secrets.len() < TABLE_FROM {
+            return secrets.iter().map(|secret| sign_hashed(secret, point)).collect();
+        }
+        sign_by_table(secrets, known.table.get_or_init(|| Table::of(point)))
     }
 
     /// Keeps every thread that needs a root waiting until the guard is dropped.
@@ -48,30 +66,27 @@ impl RootCache {
         self.recent.lock().unwrap_or_else(PoisonError::into_inner).entries.contains_key(root)
     }
 
-    fn hashed_by(&self, root: &Root, hash: impl FnOnce(&Root) -> HashedRoot) -> HashedRoot {
-        let point = self.recent.lock().unwrap_or_else(PoisonError::into_inner).point(root, self.limit);
-        // Outside the mutex: others may look up other roots while this one is computed.
-        *point.get_or_init(|| hash(root))
+    fn known(&self, root: &Root) -> Arc<Known> {
+        self.recent.lock().unwrap_or_else(PoisonError::into_inner).known(root, self.limit)
     }
 }
 
 impl Recent {
-    fn point(&mut self, root: &Root, limit: usize) -> Arc<OnceLock<HashedRoot>> {
+    fn known(&mut self, root: &Root, limit: usize) -> Arc<Known> {
         self.uses += 1;
         if let Some(entry) = self.entries.get_mut(root) {
             entry.last_use = self.uses;
-            return Arc::clone(&entry.point);
+            return Arc::clone(&entry.known);
         }
         if self.entries.len() >= limit {
             self.forget_oldest();
         }
-        let entry = Entry { point: Arc::default(), last_use: self.uses };
-        let point = Arc::clone(&entry.point);
-        self.entries.insert(*root, entry);
-        point
+        let known = Arc::default();
+        self.entries.insert(*root, Entry { known: Arc::clone(&known), last_use: self.uses });
+        known
     }
 
-    /// A scan over a few hundred entries costs less than a thousandth of the hash that follows it.
+    /// A scan over a few dozen entries costs less than a thousandth of the hash that follows it.
     fn forget_oldest(&mut self) {
         let oldest = self.entries.iter().min_by_key(|(_, entry)| entry.last_use).map(|(root, _)| *root);
         if let Some(root) = oldest {
@@ -83,8 +98,8 @@ impl Recent {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::development::interop_secret;
     use std::sync::Barrier;
-    use std::sync::atomic::{AtomicUsize, Ordering};
     use std::thread;
 
     fn root(number: u8) -> Root {
@@ -92,33 +107,40 @@ mod tests {
     }
 
     #[test]
-    fn a_root_that_many_ask_for_at_once_is_hashed_once() {
-        const ASKERS: usize = 32;
-        let cache = RootCache::new(4);
-        let hashes = AtomicUsize::new(0);
-        let start = Barrier::new(ASKERS);
+    fn those_who_sign_a_root_at_once_share_what_is_known_of_it() {
+        const SIGNERS: usize = 32;
+        let cache = &RootCache::new(4);
+        let start = &Barrier::new(SIGNERS);
         thread::scope(|scope| {
-            for _ in 0..ASKERS {
-                scope.spawn(|| {
+            for secret in (0..SIGNERS as u64).map(interop_secret) {
+                scope.spawn(move || {
                     start.wait();
-                    let point = cache.hashed_by(&root(1), |root| {
-                        hashes.fetch_add(1, Ordering::Relaxed);
-                        hash_to_curve(root)
-                    });
-                    assert_eq!(point, hash_to_curve(&root(1)));
+                    let expected = sign_hashed(&secret, &hash_to_curve(&root(1)));
+                    assert_eq!(cache.sign(&root(1), &[secret]), [expected]);
                 });
             }
         });
-        assert_eq!(hashes.into_inner(), 1);
+        assert_eq!(cache.known(&root(1)).signatures.load(Ordering::Relaxed), SIGNERS);
+    }
+
+    #[test]
+    fn a_root_gets_a_table_once_that_pays() {
+        let cache = RootCache::new(4);
+        let secrets: Vec<SecretKey> = (0..).map(interop_secret).take(TABLE_FROM).collect();
+        for signatures in 1..=TABLE_FROM {
+            cache.sign(&root(1), &secrets[..1]);
+            assert_eq!(cache.known(&root(1)).table.get().is_some(), signatures == TABLE_FROM);
+        }
+        cache.sign(&root(2), &secrets);
+        assert!(cache.known(&root(2)).table.get().is_some());
     }
 
     #[test]
     fn the_root_unused_for_longest_makes_room() {
         let cache = RootCache::new(2);
-        cache.hashed(&root(1));
-        cache.hashed(&root(2));
-        cache.hashed(&root(1));
-        cache.hashed(&root(3));
+        for number in [1, 2, 1, 3] {
+            cache.known(&root(number));
+        }
         let recent = cache.recent.lock().unwrap_or_else(PoisonError::into_inner);
         let mut held: Vec<Root> = recent.entries.keys().copied().collect();
         held.sort();

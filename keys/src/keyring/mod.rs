@@ -27,8 +27,8 @@ use tokio::sync::oneshot;
 
 /// The default limit of permits waiting for a signing thread.
 ///
-/// A slot of 100,000 validators brings 3,125 attestations and as many selection proofs at once. At 205 us each, two
-/// cores need 0.8 s for a full queue, so later requests are refused.
+/// A slot of 100,000 validators brings 3,125 attestations and as many selection proofs at once. If all their roots differ,
+/// two cores need two seconds for a full queue, so later requests are refused.
 pub const QUEUE_DEFAULT: usize = 8192;
 
 /// How a keyring is built.
@@ -38,7 +38,7 @@ pub struct KeyringOptions {
     pub threads: usize,
     /// The limit of permits waiting for a signing thread; more fail with [`SignError::Overloaded`].
     pub queue: usize,
-    /// How many signing roots have their curve points cached.
+    /// How many signing roots have their curve points and tables cached.
     pub hashed_roots: usize,
 }
 

@@ -1,10 +1,10 @@
 //! The signing threads and their bounded priority queue.
 //!
-//! A signature is 200 to 400 us of computation, too long for the threads that serve the network.
+//! A signature is up to half a millisecond of computation, too long for the threads that serve the network. Neighbours
+//! in the queue that have the same root are signed together, which is cheaper.
 
 use super::SignError;
 use super::store::KeyGuard;
-use crate::bls;
 use crate::root_cache::RootCache;
 use consigner_base::trace::{Record, Span};
 use consigner_rules::{SignPermit, Signature};
@@ -13,6 +13,9 @@ use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use tokio::sync::oneshot;
+
+/// The most permits that a thread signs together. More save next to nothing, and a block may wait for them.
+const GROUP_MAX: usize = 16;
 
 /// The priority of a queued permit. The variants index the queues, so they must stay in this order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -69,8 +72,11 @@ impl<T> PriorityQueue<T> {
         self.0[urgency as usize].push_back(work);
     }
 
-    fn pop(&mut self) -> Option<T> {
-        self.0.iter_mut().find_map(VecDeque::pop_front)
+    /// The most urgent item, and those right behind it that are `alike`.
+    fn pop_group(&mut self, alike: impl Fn(&T, &T) -> bool) -> Option<Vec<T>> {
+        let queue = self.0.iter_mut().find(|queue| !queue.is_empty())?;
+        let length = queue.iter().take(GROUP_MAX).take_while(|item| alike(&queue[0], item)).count();
+        Some(queue.drain(..length).collect())
     }
 }
 
@@ -130,31 +136,17 @@ impl Drop for Pool {
 
 impl Queue {
     fn serve(&self, roots: &RootCache) {
-        while let Some(work) = self.next() {
-            // The caller has left, or the key is gone; dropping the reply reports that.
-            if work.reply.is_closed() || work.hold.is_removed() {
-                continue;
-            }
-            let SignJob { permit, hold, reply, mut span } = work;
-            span.annotate(note_dequeued);
-            let answer = sign(&permit, &hold, roots);
-            span.end(|record| {
-                if let Err(error) = &answer {
-                    record.fail(error);
-                }
-            });
-            // Release the key before replying; the caller has its own guard.
-            drop(hold);
-            // The caller may have left meanwhile; its signature is dropped.
-            let _ = reply.send(answer);
+        while let Some(group) = self.next() {
+            sign(group, roots);
         }
     }
 
-    fn next(&self) -> Option<SignJob> {
+    fn next(&self) -> Option<Vec<SignJob>> {
+        let same_root = |one: &SignJob, other: &SignJob| one.permit.signing_root() == other.permit.signing_root();
         let mut state = self.lock();
         loop {
-            if let Some(work) = state.waiting.pop() {
-                return Some(work);
+            if let Some(group) = state.waiting.pop_group(same_root) {
+                return Some(group);
             }
             if !state.open {
                 return None;
@@ -174,9 +166,45 @@ fn note_dequeued(record: &mut Record) {
     record.text("thread.name", thread::current().name().unwrap_or_default().to_owned());
 }
 
-fn sign(permit: &SignPermit, hold: &KeyGuard, roots: &RootCache) -> Result<Signature, SignError> {
-    let secret = hold.secret_of(permit.public_key()).ok_or(SignError::Mismatch)?;
-    Ok(bls::sign_hashed(&secret, &roots.hashed(permit.signing_root())))
+/// Answers jobs that have the same root.
+fn sign(group: Vec<SignJob>, roots: &RootCache) {
+    let mut jobs = Vec::with_capacity(group.len());
+    // Never grows, so it leaves no copy behind.
+    let mut secrets = Vec::with_capacity(group.len());
+    for mut job in group {
+        // The caller has left, or the key is gone; dropping the reply reports that.
+        if job.reply.is_closed() || job.hold.is_removed() {
+            continue;
+        }
+        job.span.annotate(note_dequeued);
+        if let Some(secret) = job.hold.secret_of(job.permit.public_key()) {
+            secrets.push(secret);
+            jobs.push(job);
+        } else {
+            job.answer(Err(SignError::Mismatch));
+        }
+    }
+    let Some(first) = jobs.first() else { return };
+    let signatures = roots.sign(first.permit.signing_root(), &secrets);
+    // A removal waits for the jobs, and after it no copy of the secret may be left.
+    drop(secrets);
+    for (job, signature) in jobs.into_iter().zip(signatures) {
+        job.answer(Ok(signature));
+    }
+}
+
+impl SignJob {
+    fn answer(self, answer: Result<Signature, SignError>) {
+        self.span.end(|record| {
+            if let Err(error) = &answer {
+                record.fail(error);
+            }
+        });
+        // Release the key before replying; the caller has its own guard.
+        drop(self.hold);
+        // The caller may have left meanwhile; its signature is dropped.
+        let _ = self.reply.send(answer);
+    }
 }
 
 #[cfg(test)]
@@ -197,9 +225,20 @@ mod tests {
             waiting.push(name, urgency);
         }
         assert_eq!(waiting.len(), 6);
-        let order: Vec<&str> = std::iter::from_fn(|| waiting.pop()).collect();
+        let order: Vec<&str> = std::iter::from_fn(|| waiting.pop_group(|one, other| one == other)).flatten().collect();
         let expected = ["first high", "second high", "first middle", "second middle", "first low", "second low"];
         assert_eq!(order, expected);
         assert_eq!(waiting.len(), 0);
+    }
+
+    #[test]
+    fn a_group_is_bounded_and_overtakes_nothing() {
+        let mut waiting = PriorityQueue::default();
+        for root in [vec!['a'; GROUP_MAX + 1], vec!['b', 'a']].concat() {
+            waiting.push(root, SignPriority::Middle);
+        }
+        waiting.push('a', SignPriority::Low);
+        let groups: Vec<Vec<char>> = std::iter::from_fn(|| waiting.pop_group(|one, other| one == other)).collect();
+        assert_eq!(groups, [vec!['a'; GROUP_MAX], vec!['a'], vec!['b'], vec!['a'], vec!['a']]);
     }
 }

@@ -86,6 +86,30 @@ async fn many_callers_with_one_root_get_the_signatures_of_their_keys() {
 }
 
 #[tokio::test]
+async fn those_that_fall_out_of_a_group_shift_no_signature_to_another_key() {
+    let (keyring, mut names) = keyring(1, 16, 6);
+    let data_key = data_key();
+    names[1] = interop_secret(98).public_key();
+    let wrong = sealed_under_a_foreign_name(names[1], &data_key, &interop_secret(99));
+    keyring.insert(&wrong, &data_key, &CLUSTER).unwrap();
+    // The thread is stuck with this one while the group gathers.
+    let frozen = keyring.pool.roots.freeze();
+    let mut ahead = pin!(keyring.sign(permit(names[0], root(1))));
+    assert!(poll(ahead.as_mut()).is_pending());
+    let mut calls: Vec<_> = names.iter().map(|name| Box::pin(keyring.sign(permit(*name, root(2))))).collect();
+    calls.push(Box::pin(keyring.sign(permit(names[0], root(3)))));
+    assert!(calls.iter_mut().all(|call| poll(call.as_mut()).is_pending()));
+    drop(calls.remove(2));
+    assert!(poll(pin!(keyring.remove(&names[4]))).is_pending());
+    drop(frozen);
+
+    let signed = |index, number| Ok(expected(index, &root(number)));
+    let answers = within(futures::future::join_all(calls)).await;
+    let mismatch = Err(SignError::Mismatch);
+    assert_eq!(answers, [signed(0, 2), mismatch, signed(3, 2), Err(SignError::UnknownKey), signed(5, 2), signed(0, 3)]);
+}
+
+#[tokio::test]
 async fn what_is_held_can_be_asked() {
     let (keyring, mut names) = keyring(1, 4, 3);
     let mut held = keyring.public_keys();

@@ -1,8 +1,18 @@
 //! BLS12-381 as Ethereum uses it: public keys in G1, signatures in G2.
 //!
-//! This is the only file that names blst, and the only one with unsafe code. blst's safe interface hashes the message for
+//! This is the only module that names blst, and the only one with unsafe code. blst's safe interface hashes the message for
 //! every signature, which is half of the cost, although since Electra all attesters of a slot sign the same root.
 #![expect(unsafe_code, reason = "blst offers signing of an already hashed root only through its C interface")]
+
+#[cfg(test)]
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod constant_time;
+mod curve;
+mod table;
+#[cfg(test)]
+mod tests;
+
+pub(crate) use table::Table;
 
 use blst::min_pk;
 use blst::{
@@ -167,14 +177,26 @@ pub fn hash_to_curve(root: &Root) -> HashedRoot {
 
 /// Signs a hashed root; the result equals the plain signature over the root.
 pub(crate) fn sign_hashed(secret: &SecretKey, root: &HashedRoot) -> Signature {
+    compress(&multiply(secret, root))
+}
+
+/// Signs the table's root with each secret; the results equal the plain signatures.
+pub(crate) fn sign_by_table(secrets: &[SecretKey], table: &Table) -> Vec<Signature> {
+    table.multiply(secrets).iter().map(|point| compress(&point.0)).collect()
+}
+
+fn multiply(secret: &SecretKey, root: &HashedRoot) -> blst_p2_affine {
     let mut point = blst_p2_affine::default();
+    // SAFETY: a null `out` is allowed (blst tests for it); `point`, `root.0` and `secret.0` are live and initialised.
+    unsafe { blst_sign_pk2_in_g1(ptr::null_mut(), &mut point, &root.0, &secret.0) };
+    point
+}
+
+/// Branches on the point, which is public: it is the signature.
+fn compress(point: &blst_p2_affine) -> Signature {
     let mut bytes = [0_u8; Signature::LENGTH];
-    // SAFETY: a null `out` is allowed (blst tests for it); `point`, `root.0` and `secret.0` are live and initialised,
-    // and `bytes` has the 96 bytes that a compressed G2 point takes.
-    unsafe {
-        blst_sign_pk2_in_g1(ptr::null_mut(), &mut point, &root.0, &secret.0);
-        blst_p2_affine_compress(bytes.as_mut_ptr(), &point);
-    }
+    // SAFETY: `point` is live and initialised, and `bytes` has the 96 bytes that a compressed G2 point takes.
+    unsafe { blst_p2_affine_compress(bytes.as_mut_ptr(), point) };
     Signature(bytes)
 }
 
@@ -198,7 +220,3 @@ fn hash_message(message: &[u8], domain: &[u8]) -> HashedRoot {
     }
     HashedRoot(point)
 }
-
-#[cfg(test)]
-#[path = "bls_tests.rs"]
-mod tests;

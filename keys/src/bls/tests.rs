@@ -1,16 +1,92 @@
-//! Tests against the official vectors, and that signing a hashed root equals blst's plain signing.
+//! Tests against the official vectors, and that signing a hashed root, with or without a table, equals blst's plain signing.
 
 use super::*;
 use crate::development::interop_secret;
 use crate::vectors::{load, text};
-use blst::{blst_p2_affine_serialize, blst_p2_to_affine};
+use blst::{
+    blst_fr, blst_fr_add, blst_fr_cneg, blst_fr_from_uint64, blst_fr_mul, blst_p2_affine_serialize, blst_p2_to_affine,
+    blst_scalar_from_fr,
+};
 use consigner_rules::primitives::decode_fixed;
+use sha2::{Digest as _, Sha256};
 
 /// The order of the group, big-endian.
 const ORDER: &str = "73eda753299d7d483339d80809a1d80553bda402fffe5bfeffffffff00000001";
 
+/// Both ways to a signature, which must agree on every vector.
 fn sign(secret: &SecretKey, root: &Root) -> Signature {
-    sign_hashed(secret, &hash_to_curve(root))
+    let hashed = hash_to_curve(root);
+    let signature = sign_hashed(secret, &hashed);
+    assert_eq!(sign_by_table(std::slice::from_ref(secret), &Table::of(&hashed)), [signature]);
+    signature
+}
+
+/// Compares with blst's safe interface, in groups of 1, 2, 3 and so on, each with a root of its own.
+fn assert_tables_sign_as_blst(secrets: &[SecretKey]) {
+    let mut left = secrets;
+    for size in 1.. {
+        let (group, rest) = left.split_at(left.len().min(size));
+        let root = Root(Sha256::digest(size.to_le_bytes()).into());
+        let plain = |secret: &SecretKey| {
+            let secret = min_pk::SecretKey::from_bytes(secret.to_bytes().as_slice()).unwrap();
+            Signature(secret.sign(root.as_bytes(), ETHEREUM_DST, &[]).compress())
+        };
+        let expected: Vec<Signature> = group.iter().map(plain).collect();
+        assert_eq!(sign_by_table(group, &Table::of(&hash_to_curve(&root))), expected, "the group of {size}");
+        if group.is_empty() {
+            return;
+        }
+        left = rest;
+    }
+}
+
+#[test]
+fn tables_sign_as_blst_with_ten_thousand_random_keys() {
+    assert_tables_sign_as_blst(&(0..10_000).map(interop_secret).collect::<Vec<_>>());
+}
+
+#[test]
+fn tables_sign_as_blst_at_the_edges() {
+    let z = i128::from(curve::Z);
+    // Secrets whose parts are at the ends of their range, equal to each other, or have the outermost digits.
+    let parts = [0, 1, 0x0820_8208_2082_0820, 0x07df_7df7_df7d_f7df, z - 1];
+    let by_parts = (0..parts.len().pow(4)).map(|choice| {
+        let part = |place: u32| parts[choice / parts.len().pow(place) % parts.len()];
+        number(&[3, 2, 1, 0].map(|place| 2 * part(place) - ((1 << 66) - 1)), z)
+    });
+    // Both ends of the range of secrets, and every single bit from either end.
+    let bits = (0..255).flat_map(|bit| [1, -1].map(|sign| number(&[&[sign], &vec![0; bit][..]].concat(), 2)));
+    let mut secrets: Vec<SecretKey> = by_parts.chain(bits).collect();
+    // The same key twice in a group.
+    secrets.extend([7, 7, 7].map(interop_secret));
+    assert_tables_sign_as_blst(&secrets);
+}
+
+/// The secret with these digits, highest first, modulo the group order.
+fn number(digits: &[i128], base: i128) -> SecretKey {
+    let element = |value: i128| {
+        let limbs = [value.unsigned_abs() as u64, (value.unsigned_abs() >> 64) as u64, 0, 0];
+        let mut positive = blst_fr::default();
+        let mut signed = blst_fr::default();
+        // SAFETY: all are live and initialised, and `limbs` has the four limbs that blst reads.
+        unsafe {
+            blst_fr_from_uint64(&mut positive, limbs.as_ptr());
+            blst_fr_cneg(&mut signed, &positive, value < 0);
+        }
+        signed
+    };
+    let mut sum = blst_fr::default();
+    let mut higher = blst_fr::default();
+    let mut scalar = blst_scalar::default();
+    // SAFETY: all are live and initialised.
+    unsafe {
+        for digit in digits {
+            blst_fr_mul(&mut higher, &sum, &element(base));
+            blst_fr_add(&mut sum, &higher, &element(*digit));
+        }
+        blst_scalar_from_fr(&mut scalar, &sum);
+    }
+    SecretKey::reduced(&scalar.b).unwrap()
 }
 
 #[test]
