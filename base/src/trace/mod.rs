@@ -11,6 +11,7 @@ mod tests;
 pub use context::{Context, tracestate};
 pub use record::{Kind, Record, Value};
 
+use futures::future::Either;
 use std::cell::RefCell;
 use std::pin::pin;
 use std::sync::OnceLock;
@@ -100,10 +101,17 @@ impl Span {
     }
 
     /// Runs `work` with this span as the current one, and ends it with what `describe` makes of the result.
-    pub async fn around<T>(self, work: impl Future<Output = T>, describe: impl FnOnce(&mut Record, &T)) -> T {
-        if self.0.is_none() {
-            return work.await;
-        }
+    ///
+    /// Not an `async fn`, which would hold `work` three times, at each level, in the future of every request.
+    pub fn around<T>(
+        self,
+        work: impl Future<Output = T>,
+        describe: impl FnOnce(&mut Record, &T),
+    ) -> impl Future<Output = T> {
+        if self.0.is_none() { Either::Left(work) } else { Either::Right(Box::pin(self.record(work, describe))) }
+    }
+
+    async fn record<T>(self, work: impl Future<Output = T>, describe: impl FnOnce(&mut Record, &T)) -> T {
         let mut scoped = pin!(CURRENT.scope(RefCell::new(self), work));
         let result = scoped.as_mut().await;
         if let Some(span) = scoped.take_value() {
