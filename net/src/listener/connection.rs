@@ -9,6 +9,8 @@ use std::time::{Duration, Instant};
 use arc_swap::ArcSwap;
 use consigner_base::error::one_line;
 use consigner_base::time::now_secs;
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use http::{Request, Version};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
@@ -45,10 +47,15 @@ pub(super) async fn serve(
         slot.activity.set_http2();
     }
     let peer = Arc::new(ArcSwap::from_pointee(peer));
+    let cut = when_woken(async {
+        tokio::select! {
+            () = shared.cut.cancelled() => "cut at shutdown".to_owned(),
+            reason = revoked(shared, &peer, proof) => reason,
+        }
+    });
     let why = tokio::select! {
         why = serve_http(shared, io, &peer, &slot, service) => why,
-        () = shared.cut.cancelled() => Some("cut at shutdown".to_owned()),
-        reason = revoked(shared, &peer, proof) => Some(reason),
+        Some(reason) = cut => Some(reason),
     };
     if let Some(why) = why {
         let peer = peer.load();
@@ -87,20 +94,13 @@ async fn serve_http(
     let protocol = protocol(&shared.limits);
     let mut connection = pin!(protocol.serve_connection(TokioIo::new(counted(io, activity)), answer));
     let mut timeouts = Timeouts::new(Instant::now());
-    let mut tick = interval(Timeouts::tick(&shared.limits));
-    loop {
-        tokio::select! {
-            result = connection.as_mut() => return result.err().map(|error| one_line(error.as_ref())),
-            () = shared.draining.cancelled() => break,
-            () = slot.evicted() => break,
-            _ = tick.tick() => match timeouts.check(Instant::now(), activity, &shared.limits) {
-                Verdict::Keep if !is_expired(&peer.load()) => {}
-                Verdict::Keep | Verdict::Close => break,
-                Verdict::Cut(reason) => {
-                    shared.counters.cut.increment();
-                    return Some(reason.to_owned());
-                }
-            },
+    tokio::select! {
+        result = connection.as_mut() => return result.err().map(|error| one_line(error.as_ref())),
+        Some(verdict) = when_woken(until_not_kept(shared, peer, slot, &mut timeouts)) => {
+            if let Verdict::Cut(reason) = verdict {
+                shared.counters.cut.increment();
+                return Some(reason.to_owned());
+            }
         }
     }
     connection.as_mut().graceful_shutdown();
@@ -109,6 +109,33 @@ async fn serve_http(
         // It has lost its slot: a request that it begins now must not keep it open.
         () = async { slot.evicted().await; sleep(CLOSE_GRACE).await } => Some("others waited".to_owned()),
     }
+}
+
+/// Returns once the connection is to be closed or cut.
+async fn until_not_kept(
+    shared: &Shared,
+    peer: &ArcSwap<Peer>,
+    slot: &ConnectionSlot,
+    timeouts: &mut Timeouts,
+) -> Verdict {
+    let mut tick = interval(Timeouts::tick(&shared.limits));
+    loop {
+        tokio::select! {
+            () = shared.draining.cancelled() => return Verdict::Close,
+            () = slot.evicted() => return Verdict::Close,
+            _ = tick.tick() => match timeouts.check(Instant::now(), &slot.activity, &shared.limits) {
+                Verdict::Keep if is_expired(&peer.load()) => return Verdict::Close,
+                Verdict::Keep => {}
+                verdict @ (Verdict::Close | Verdict::Cut(_)) => return verdict,
+            },
+        }
+    }
+}
+
+/// Polls `rare` only when it was woken itself. A request wakes its connection four times, and `select!` would poll all
+/// that the connection watches each time.
+async fn when_woken<T>(rare: impl Future<Output = T>) -> Option<T> {
+    FuturesUnordered::from_iter([rare]).next().await
 }
 
 /// Lets requests in flight finish, then waits for [`CLOSE_GRACE`].
