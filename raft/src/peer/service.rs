@@ -127,37 +127,36 @@ impl PeerService {
         }
         match self.cluster.rejoin_waits_for() {
             Some(reason) if wire::is_raft(path) => Err(self.refused(name, Refusal::Starting(reason))),
-            Some(_) | None => self.dispatch(name, from, headers, path, read_body(body).await?).await,
+            Some(_) | None => {
+                let body = read_body(body).await?;
+                match path {
+                    wire::APPEND => self.append(from, &body).await,
+                    wire::AUTHORIZE => answer(&self.cluster.authorize_forwarded(read(&body)?, headers).await),
+                    wire::VOTED => answer(&self.cluster.consensus.voted()),
+                    wire::PING => Ok(codec::encode_named(&self.cluster.pong()).into()),
+                    // Boxed, or the frequent calls above carry the kilobytes of the others' futures.
+                    _ => Box::pin(self.answer_rare(name, from, path, body)).await,
+                }
+            }
         }
     }
 
-    async fn dispatch(
-        &self,
-        name: &str,
-        from: Admitted,
-        headers: &HeaderMap,
-        path: &str,
-        body: Bytes,
-    ) -> Result<Bytes, Refused> {
+    async fn answer_rare(&self, name: &str, from: Admitted, path: &str, body: Bytes) -> Result<Bytes, Refused> {
         let cluster = &self.cluster;
         match path {
-            wire::APPEND => self.append(from, &body).await,
             wire::VOTE => self.vote(from.node, read(&body)?).await,
             wire::SNAPSHOT => {
                 let part = read::<InstallRequest>(&body)?;
                 cluster.liveness.elections.heard(&part.vote, cluster.liveness.elections.now(), false);
                 answer(&cluster.consensus.raft.install_snapshot(part).await)
             }
-            wire::VOTED => answer(&cluster.consensus.voted()),
             wire::PRE_VOTE => answer(&cluster.liveness.elections.pre_vote(from.node, read(&body).ok())),
             wire::GOODBYE => answer(&cluster.peer_said_goodbye(from.node)),
             // An older leader does not send whether an operator chose the successor.
             wire::ELECT => answer(&cluster.stand_for_election(read(&body).unwrap_or(false))),
-            wire::AUTHORIZE => answer(&cluster.authorize_forwarded(read(&body)?, headers).await),
             wire::PROPOSE => answer(&cluster.propose_here(read(&body)?).await),
             wire::BARRIER => answer(&cluster.confirm_together().await),
             wire::SETTLE => answer(&cluster.keyring.wait_for_peer(&cluster.consensus, read(&body)?).await),
-            wire::PING => Ok(codec::encode_named(&cluster.pong()).into()),
             wire::STATUS => Ok(codec::encode_named(&cluster.status_in(read(&body).unwrap_or(0))).into()),
             wire::RECORDED => self.recorded(&body).await,
             wire::HELLO => match cluster.greet(from, read(&body)?).await {

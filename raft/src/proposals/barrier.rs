@@ -31,7 +31,8 @@ impl Cluster {
     /// here, and must not cost a quorum round of its own.
     pub(crate) async fn barrier_index(&self, deadline: Instant) -> Result<Option<u64>, Unavailable> {
         loop {
-            let asked = self.proposals.barriers.ask(self.ask_commit_index());
+            // Boxed, or its kilobytes are part of every sign request, though few come here.
+            let asked = Box::pin(self.proposals.barriers.ask(self.ask_commit_index()));
             let asked = tokio::time::timeout_at(deadline, asked).await;
             match asked.unwrap_or_else(|_| Err("no quorum confirmed in time".to_owned())) {
                 Ok(index) => return self.consensus.await_applied(index, deadline).await.map(|()| index),
