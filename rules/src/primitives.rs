@@ -56,7 +56,11 @@ macro_rules! byte_string {
 
         impl fmt::Display for $name {
             fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-                write!(formatter, "0x{}", hex::encode(self.0))
+                // Written in one piece, so that a string grows once.
+                let mut text = [b'0'; 2 + 2 * $length];
+                text[1] = b'x';
+                hex::encode_to_slice(self.0, &mut text[2..]).map_err(|_| fmt::Error)?;
+                formatter.write_str(std::str::from_utf8(&text).map_err(|_| fmt::Error)?)
             }
         }
 
