@@ -8,7 +8,7 @@ use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
-/// Roots cached by default, in at most 4 MiB. A slot has a few shared roots (attestations, sync committee, selection
+/// Roots cached by default, in up to 4.2 MiB. A slot has a few shared roots (attestations, sync committee, selection
 /// proofs) among unique ones (aggregates). It takes 64 unique ones in a row to push a shared one out, and computing it
 /// again costs as much as two of them.
 pub(crate) const HASHED_ROOTS_DEFAULT: usize = 64;

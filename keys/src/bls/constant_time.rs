@@ -1,7 +1,10 @@
 //! Checks under valgrind that no branch and no address depends on a secret key.
 //!
 //! The secret is declared uninitialised, so that memcheck reports every such use of it, or of anything computed from it.
-//! `cargo test --release -p consigner-keys --lib constant_time` checks the code as it is shipped.
+//! `cargo test --release -p consigner-keys --lib constant_time` checks it with the release build's settings.
+//!
+//! Not checked: other processors than x86-64, instructions whose duration depends on their operands, and blst's ADX
+//! assembly, since valgrind makes blst choose the older one.
 #![expect(clippy::print_stderr, reason = "says why the test is skipped")]
 
 use super::{SecretKey, Table, hash_to_curve, multiply};
@@ -11,7 +14,7 @@ use std::hint::black_box;
 use std::process::Command;
 
 /// blst multiplies each inverse back and branches on the result, which is always one.
-const SELF_CHECK_OF_INVERSES: &str = "{\ninverse\nMemcheck:Cond\nfun:reciprocal_fp\n}\n";
+const SELF_CHECK_OF_INVERSES: &str = "{\ninverse\nMemcheck:Cond\nfun:reciprocal_fp*\n}\n";
 
 //= valgrind.h and memcheck.h: the numbers of the client requests
 const RUNNING_ON_VALGRIND: usize = 0x1001;

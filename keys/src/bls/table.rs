@@ -12,17 +12,18 @@
 //!
 //! # Why the result is right
 //! The points of one part are added by the affine formula, which fails for infinity and for equal or opposite points.
-//! Neither can occur. Both operands are sums over disjoint sets of digits. The lowest digit of all is odd and belongs
-//! to one operand only, so each operand, their sum and their difference are `n * P` for an integer `n` that is not zero.
-//! And `|n| < 2^66` is far below the order `r` of `P`. The four parts are then joined by blst's complete addition, which
-//! is right for any two points. (`P` has order `r` unless the hash gave infinity: one root in 2^255.)
+//! Neither can occur. Each operand, their sum and their difference are `n * P`, where `n` is a signed sum of distinct
+//! digits. Its lowest term is an odd multiple of `64^j` and all others are multiples of `64^(j+1)`, so `n` is not zero;
+//! and `|n| < 2^66` is far below the order `r` of `P`. Building the table adds an even multiple to a smaller odd one,
+//! which is as safe. The four parts are joined by blst's complete addition, which is right for any two points. (`P` has
+//! order `r` unless the hash gave infinity: one root in 2^255.)
 //!
 //! # Why it tells nothing of the secret
 //! Every secret takes the same steps at the same addresses: no digit is zero, a row is read whole and masked, the
 //! division is by shifts and masks, and the arithmetic is blst's, in constant time. blst's own multiplication by tables
-//! is not used, since it takes the digit for an address. `constant_time.rs` checks the compiled code under valgrind,
-//! which cannot see instructions whose duration depends on their operands; there is no division among them. Keys that
-//! sign together share inversions, whose values nobody sees. Digits and sums are erased afterwards.
+//! is not used, since it takes the digit for an address. Keys that sign together share inversions,
+//! whose values nobody sees. Digits and sums on the heap are erased here, those on the stack by the signing thread.
+//! `constant_time.rs` checks the compiled code, and says what it cannot see.
 
 use super::curve::{Point, Z, add_each, doublings, join_parts};
 use super::{HashedRoot, SecretKey};

@@ -17,6 +17,9 @@ use tokio::sync::oneshot;
 /// The most permits that a thread signs together. More save next to nothing, and a block may wait for them.
 const GROUP_MAX: usize = 16;
 
+/// More than a signature takes: blst's own table has 18 KiB.
+const SIGNING_STACK_BYTES: usize = 32 << 10;
+
 /// The priority of a queued permit. The variants index the queues, so they must stay in this order.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub enum SignPriority {
@@ -137,7 +140,7 @@ impl Drop for Pool {
 impl Queue {
     fn serve(&self, roots: &RootCache) {
         while let Some(group) = self.next() {
-            sign(group, roots);
+            answer(group, roots);
         }
     }
 
@@ -167,7 +170,18 @@ fn note_dequeued(record: &mut Record) {
 }
 
 /// Answers jobs that have the same root.
-fn sign(group: Vec<SignJob>, roots: &RootCache) {
+fn answer(group: Vec<SignJob>, roots: &RootCache) {
+    let (jobs, signatures) = sign(group, roots);
+    // Before the answers: a removal waits for the jobs, and expects its secret to be gone.
+    erase_stack();
+    for (job, signature) in jobs.into_iter().zip(signatures) {
+        job.answer(Ok(signature));
+    }
+}
+
+/// Returns the jobs that get a signature, and their signatures. Not inlined, so that [`erase_stack`] covers its frame.
+#[inline(never)]
+fn sign(group: Vec<SignJob>, roots: &RootCache) -> (Vec<SignJob>, Vec<Signature>) {
     let mut jobs = Vec::with_capacity(group.len());
     // Never grows, so it leaves no copy behind.
     let mut secrets = Vec::with_capacity(group.len());
@@ -184,13 +198,15 @@ fn sign(group: Vec<SignJob>, roots: &RootCache) {
             job.answer(Err(SignError::Mismatch));
         }
     }
-    let Some(first) = jobs.first() else { return };
-    let signatures = roots.sign(first.permit.signing_root(), &secrets);
-    // A removal waits for the jobs, and after it no copy of the secret may be left.
-    drop(secrets);
-    for (job, signature) in jobs.into_iter().zip(signatures) {
-        job.answer(Ok(signature));
-    }
+    let signatures = jobs.first().map(|first| roots.sign(first.permit.signing_root(), &secrets));
+    (jobs, signatures.unwrap_or_default())
+}
+
+/// Overwrites what calls that have returned left on the stack: a move copies a secret, and only the last copy erases
+/// itself.
+#[inline(never)]
+fn erase_stack() {
+    std::hint::black_box(&mut [0_u8; SIGNING_STACK_BYTES]);
 }
 
 impl SignJob {
