@@ -8,13 +8,13 @@ use super::steps::{self, Signed};
 use super::trace;
 use crate::admission::Client;
 use crate::admission::path::OriginalTarget;
-use crate::app::ListenerState;
+use crate::app::{FollowerRequests, ListenerState};
 use crate::error::ApiError;
-use crate::follow;
 use crate::json::Json;
 use axum::extract::{Request, State};
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::trace::annotate;
+use consigner_raft::Routing;
 use consigner_rules::{SignBatch, Signature};
 use serde::Serialize;
 use std::sync::Arc;
@@ -40,7 +40,11 @@ pub(crate) async fn post(
     request: Request,
 ) -> Result<Response, ApiError> {
     let client = client.inspect_err(|error| not_admitted(&shared, error))?;
-    let routing = follow::routing(shared.app.follower_requests, request.headers());
+    // Redirected only on the operator's word: during an upgrade the leader may lack this route.
+    let routing = match shared.app.follower_requests {
+        FollowerRequests::Redirect => Routing::Redirect,
+        FollowerRequests::Auto | FollowerRequests::Forward => Routing::Forward,
+    };
     let target = request.extensions().get::<OriginalTarget>().cloned();
     let mut attempt = SignAttempt::begin(&client, None);
     let batch = steps::read(&shared, request, SignBatch::parse).await;
@@ -62,9 +66,10 @@ pub(crate) async fn post(
 }
 
 fn answer(identifiers: Vec<String>, mut results: Vec<Signed>) -> Result<Response, ApiError> {
-    // A node that can serve no key says so in the status, since balancers and the sidecar read nothing else.
-    if results.iter().all(|result| matches!(result, Err(ApiError::Unavailable(_))))
-        && let Some(Err(unavailable)) = results.drain(..).next()
+    // Balancers and the sidecar read only the status, and another node may sign where this one signs nothing.
+    if results.iter().all(Result::is_err)
+        && let Some(position) = results.iter().position(|result| matches!(result, Err(ApiError::Unavailable(_))))
+        && let Err(unavailable) = results.swap_remove(position)
     {
         return Err(unavailable);
     }

@@ -108,7 +108,7 @@ async fn a_key_that_fails_has_the_error_of_a_single_request_and_fails_no_other()
     let mut elsewhere = randao(EPOCH);
     elsewhere["fork_info"]["genesis_validators_root"] = json!(Root([9; 32]));
     assert_eq!(batch(&keys, &elsewhere).of(&node).await.statuses(), [412; 3]);
-    let none_served = batch(&[damaged.public_key()], &randao(EPOCH)).of(&node).await;
+    let none_served = batch(&[PublicKey([1; 48]), damaged.public_key()], &randao(EPOCH)).of(&node).await;
     assert_eq!((none_served.status, none_served.headers[RETRY_AFTER].to_str().unwrap()), (503, "1"));
 }
 
