@@ -59,10 +59,10 @@ impl Cluster {
         // Elections take longer between distant nodes; requests that wait for one must not time out because of that.
         let deadline = Instant::now() + self.liveness.timing.leader_wait + (self.pace() * 2).min(FARTHER);
         let mut screened = self.screen(asked.requests, asked.admit, deadline).await;
-        if screened.progress.iter().any(is_open)
+        if screened.progress.iter().any(Progress::is_open)
             && let Err(error) = self.agree(asked, &mut screened, deadline).await
         {
-            screened.fail(is_open, &error);
+            screened.fail(Progress::is_open, &error);
         }
         screened.progress.into_iter().map(|progress| match progress {
             Progress::Done(answer) => answer,
@@ -78,7 +78,7 @@ impl Cluster {
         let mut least = self.liveness.timing.forward_try;
         let mut stale = 0;
         let mut leader = self.liveness.elections.watch_leader();
-        while screened.progress.iter().any(is_open) {
+        while screened.progress.iter().any(Progress::is_open) {
             leader.borrow_and_update();
             let left = deadline.saturating_duration_since(Instant::now());
             if left.is_zero() {
@@ -162,7 +162,7 @@ impl Cluster {
 
     /// One intent for each open request, under the policy version that admitted it.
     fn intents(&self, asked: Asked<'_>, screened: &Screened) -> Vec<SignIntent> {
-        let count = screened.progress.iter().filter(|progress| is_open(progress)).count();
+        let count = screened.progress.iter().filter(|progress| progress.is_open()).count();
         let peer = recorded_name(asked.peer, count);
         let intent = |(request, progress): (&SignRequest, &Progress)| {
             let Progress::Open(duty) = progress else { return None };
@@ -182,10 +182,6 @@ impl Cluster {
     }
 }
 
-const fn is_open(progress: &Progress) -> bool {
-    matches!(progress, Progress::Open(_))
-}
-
 /// The client's name, cut short where so many intents would not fit one entry with it.
 fn recorded_name(name: &str, intents: usize) -> &str {
     let end = name.char_indices().nth(PEER_CHARS_MAX).map_or(name.len(), |(end, _)| end);
@@ -197,7 +193,7 @@ fn recorded_name(name: &str, intents: usize) -> &str {
 fn take_verdicts(screened: &mut Screened, intents: &[SignIntent], verdicts: wire::Authorized) -> Option<Setback> {
     let mut verdicts = verdicts.into_iter();
     let mut setback = None;
-    for (progress, intent) in screened.progress.iter_mut().filter(|progress| is_open(progress)).zip(intents) {
+    for (progress, intent) in screened.progress.iter_mut().filter(|progress| progress.is_open()).zip(intents) {
         match judged(intent, verdicts.next().unwrap_or(Err(Failure::Unknown))) {
             Ok(answer) => *progress = Progress::Done(answer),
             Err(why) => setback = Some(why),

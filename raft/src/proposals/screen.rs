@@ -17,6 +17,10 @@ pub enum Progress {
 }
 
 impl Progress {
+    pub const fn is_open(&self) -> bool {
+        matches!(self, Self::Open(_))
+    }
+
     /// "No" is said only by a node with a live lease: one that comes back may know an older policy than the cluster's.
     /// So is a "yes" that no verdict follows: with a live lease this node knows every change that was acknowledged.
     const fn needs_lease(&self) -> bool {
@@ -63,10 +67,16 @@ impl Cluster {
                     policy_version: state.cluster().policy_version,
                 }
             });
+            // Those that only lack a verdict keep most of their time, however long the others would wait.
+            let until = if screened.progress.iter().any(Progress::is_open) {
+                deadline - deadline.saturating_duration_since(Instant::now()) * 3 / 4
+            } else {
+                deadline
+            };
             if !has_lease && no_lease.is_none() && screened.progress.iter().any(Progress::needs_lease) {
-                no_lease = self.liveness.await_lease(deadline).await.err();
+                no_lease = self.liveness.await_lease(until).await.err();
             } else if barrier.is_none() && screened.progress.iter().any(Progress::needs_barrier) {
-                barrier = Some(self.barrier(deadline.saturating_duration_since(Instant::now())).await);
+                barrier = Some(self.barrier(until.saturating_duration_since(Instant::now())).await);
             } else {
                 if let Some(error) = no_lease {
                     screened.fail(Progress::needs_lease, &error.into());
@@ -84,7 +94,7 @@ impl Cluster {
         self.read(|state| {
             screened.policy_version = state.cluster().policy_version;
             for (request, progress) in requests.iter().zip(&mut screened.progress) {
-                if matches!(progress, Progress::Open(_))
+                if progress.is_open()
                     && let Err(reason) = admit(state, request)
                 {
                     *progress = Progress::Done(Err(AuthorizeError::Denied { reason }));
