@@ -195,6 +195,8 @@ impl Queue {
             }
             let slot = Arc::clone(&self.slots).acquire_owned().await.ok()?;
             let place = Arc::clone(&self.line).acquire_owned().await.ok()?;
+            // Requests that have reached this node join the entry, which costs far more than they do.
+            tokio::task::yield_now().await;
             while let Ok(job) = self.arrivals.try_recv() {
                 self.lanes.push(job);
             }

@@ -89,6 +89,8 @@ async fn run(links: Arc<Links>, mut queue: mpsc::UnboundedReceiver<Job>) {
         let Some(first) = next.take() else { return };
         let Ok(call) = Arc::clone(&calls).acquire_owned().await else { return };
         let Ok(place) = Arc::clone(&line).acquire_owned().await else { return };
+        // Requests that have reached this node join the call.
+        tokio::task::yield_now().await;
         let mut traced = usize::from(first.context.is_some());
         let mut size = first.size;
         let mut jobs = vec![first];

@@ -74,7 +74,7 @@ impl Node {
     }
 
     fn propose(&mut self) {
-        while let Some(Batch { commands, replies, place, slot }) = self.signing.queue.next().now_or_never().flatten() {
+        while let Some(Batch { commands, replies, place, slot }) = next_batch(&mut self.signing.queue) {
             let index = self.disk.log.len();
             self.signing.proposed.push(Proposed { index, replies, place: Some(place), _slot: slot });
             self.disk.write(commands);
@@ -162,4 +162,10 @@ impl Node {
         self.lease.renew(leader, since);
         self.completeness.complete(since);
     }
+}
+
+/// The batch that is ready now, if any. The queue yields once before it takes one.
+fn next_batch(queue: &mut Queue) -> Option<Batch> {
+    let mut next = std::pin::pin!(queue.next());
+    next.as_mut().now_or_never().or_else(|| next.now_or_never()).flatten()
 }
