@@ -126,11 +126,15 @@ pub fn main(args: &RunArgs) -> CommandResult {
         return Ok(super::config::check(&settings, &user, false, false));
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    // Needed before any file is read; the preflight reports what is wrong with it.
+    let early = config::resolve(&settings).ok().map(|loaded| loaded.config);
     // Installed first, because loaders set gauges. Without it nothing is recorded.
-    if config::resolve(&settings).is_ok_and(|loaded| loaded.config.metrics.is_some()) {
+    if early.as_ref().is_some_and(|config| config.metrics.is_some()) {
         consigner_net::prometheus::recorder();
     }
+    let watchdog = early.as_ref().map(serve::watch_preflight).transpose()?;
     let loading = async {
+        let _until_loaded = watchdog;
         // A SIGHUP during startup must not end the process.
         let _hangup = tokio::signal::unix::signal(SignalKind::hangup());
         preflight::load(&settings, &user).await

@@ -5,11 +5,13 @@
 use std::fmt;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-static NOW: Mutex<Progress> = Mutex::new(Progress { phase: Phase::Audit, done: 0, total: None });
+static NOW: Mutex<Progress> = Mutex::new(Progress { phase: Phase::Files, done: 0, total: None });
 
 /// The phases of a start, in order. None of them waits for a peer or a service.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Phase {
+    /// Reads the files that the configuration names.
+    Files,
     /// Finds the intact end of the audit log; counts lines.
     Audit,
     /// Reads and syncs the Raft log; counts segments.
@@ -65,6 +67,7 @@ impl Progress {
 impl fmt::Display for Progress {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (phase, steps) = match self.phase {
+            Phase::Files => ("reading the files that the configuration names", "files"),
             Phase::Audit => ("checking the audit log", "lines"),
             Phase::Log => ("reading the log", "segments"),
             Phase::Snapshots => ("checking the snapshots", "files"),

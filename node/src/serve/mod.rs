@@ -57,7 +57,7 @@ use tokio_util::sync::CancellationToken;
 use traces::Traces;
 
 pub use parts::OnFatal;
-pub use stop::until_stopped;
+pub use stop::{until_stopped, watch_preflight};
 
 /// The time for everything after the requests in flight: a last leader transfer, Raft, storage.
 const CLUSTER_STOP: Duration = Duration::from_millis(2_500);
@@ -96,7 +96,7 @@ impl Node {
     pub async fn start(prepared: Prepared, on_fatal: OnFatal) -> Result<Self> {
         let begun = Instant::now();
         let Prepared { config, chain: (chain, genesis_validators_root), secrets, .. } = prepared;
-        let _watchdog = Watchdog::start(&config, on_fatal.clone())?;
+        let _watchdog = Watchdog::start(&config, Phase::Audit, on_fatal.clone())?;
         let mut probes = starting::answer_probes(&config).await;
         let chain = Arc::new(chain);
         let identity = ClusterIdentity {

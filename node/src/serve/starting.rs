@@ -29,14 +29,14 @@ const TELL_EVERY: Duration = Duration::from_secs(2);
 const REPEAT_EVERY: Duration = Duration::from_secs(30);
 
 /// Watches a start until it is dropped.
-pub(super) struct Watchdog {
+pub struct Watchdog {
     _running: mpsc::Sender<Infallible>,
 }
 
 impl Watchdog {
     /// On a thread of its own, since what hangs may be a thread of the runtime.
-    pub(super) fn start(config: &Config, on_fatal: OnFatal) -> Result<Self> {
-        Phase::Audit.begin(None);
+    pub(super) fn start(config: &Config, first: Phase, on_fatal: OnFatal) -> Result<Self> {
+        first.begin(None);
         let (running, started) = mpsc::channel();
         let mut stall = Stall { progress: Progress::now(), length: Duration::ZERO };
         let timeout = config.node.start_timeout;
@@ -79,12 +79,13 @@ impl Stall {
 fn cure(phase: Phase, data_dir: &Path) -> String {
     let check = |dir: &Path| format!("check the files, the mount and the disk of {}", dir.display());
     match phase {
+        Phase::Files => format!("check the mounts of certificates, secrets and {}", data_dir.display()),
         Phase::Audit => "check the files, the mount and the disk of the audit log (audit.dir)".to_owned(),
         Phase::Log => check(&data_dir.join("log")),
         Phase::Snapshots | Phase::Rebuild => check(&data_dir.join("snapshots")),
         Phase::StateStore => format!(
-            "{}; if they are sound and the next start stops here too, move that directory away: it is rebuilt, and \
-             its rows for the archive come from the other members",
+            "{}; if they are sound and the next start stops here too, move that directory away and keep it: the \
+             state is rebuilt, but its newest rows for the archive only come back from other members",
             check(&data_dir.join("state"))
         ),
         Phase::Outbox | Phase::Replay | Phase::Listeners => check(data_dir),

@@ -2,8 +2,11 @@
 //! files and tokens again.
 
 use super::preflight::Prepared;
+use super::starting::Watchdog;
 use super::{Node, OnFatal};
+use crate::config::{Config, LogConfig};
 use consigner_base::error::{Context as _, Result};
+use consigner_storage::progress::Phase;
 use std::io::Read as _;
 use std::pin::pin;
 use std::sync::Arc;
@@ -63,6 +66,17 @@ pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<
         tracing::warn!("the stop took too long and is cut; the log on disk is complete");
         Ok(())
     })
+}
+
+/// Ends the process if [`preflight::load`](super::preflight::load) hangs, as on a dead mount, until the result is dropped.
+pub fn watch_preflight(config: &Config) -> Result<Watchdog> {
+    let log = LogConfig { level: "error".to_owned(), format: config.log.format };
+    let exit = move |reason: &str| {
+        // The log starts only after the preflight.
+        super::logging::start(&log);
+        exit_on_fatal()(reason);
+    };
+    Watchdog::start(config, Phase::Files, Arc::new(exit))
 }
 
 fn exit_on_fatal() -> OnFatal {

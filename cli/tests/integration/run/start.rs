@@ -23,7 +23,8 @@ fn a_start_that_hangs_says_where_and_is_ended_but_not_one_that_waits_for_its_clu
     let log = dir.path().join("log");
     // Opening a pipe that nobody writes blocks like a dead mount.
     let pipe = dir.path().join("node1/data/snapshots/00000000000000000099.snapshot");
-    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let pipe_too = dir.path().join("network.yaml");
+    assert!(Command::new("mkfifo").args([&pipe, &pipe_too]).status().unwrap().success());
 
     let hung = run(&config, &log, &[]);
     until_logged(&log, "starting: checking the snapshots");
@@ -39,8 +40,13 @@ fn a_start_that_hangs_says_where_and_is_ended_but_not_one_that_waits_for_its_clu
     let mut waiting = run(&other_config, &other_log, &["--node-start-timeout", "5s"]);
     until_logged(&other_log, "not ready yet: ");
 
-    // A whole timeout passes for both.
+    // A whole timeout passes for all.
     let mut hung = run(&config, &log, &["--node-start-timeout", "5s"]);
+    let early_log = dir.path().join("early-log");
+    let mut early = run(&config, &early_log, &["--node-start-timeout", "5s", "--network", pipe_too.to_str().unwrap()]);
+    assert_eq!(eventually("the end of the preflight", END, || early.0.try_wait().unwrap()).code(), Some(1));
+    let said = std::fs::read_to_string(&early_log).unwrap();
+    assert!(said.contains("no progress for 5s while reading the files that the configuration names"), "{said}");
     assert_eq!(eventually("the end of the start", END, || hung.0.try_wait().unwrap()).code(), Some(1));
     let said = std::fs::read_to_string(&log).unwrap();
     for part in ["no progress for 5s while checking the snapshots", "data/snapshots", "node.start-timeout"] {
