@@ -2,7 +2,7 @@
 
 use super::scratch::Scratch;
 use super::server::Installation;
-use crate::bench::cpu::{Meter, settle};
+use crate::bench::cpu::{Meter, laps, settle};
 use crate::bench::load::{Tally, Timed, concurrently};
 use crate::bench::slot::{Measured, SLOTS_PER_ROUND, share};
 use consigner_base::bail;
@@ -78,9 +78,10 @@ impl Database {
             let vote = votes[job];
             async move { pool[worker % pool.len()].lock().await.attest(&vote).await }
         };
+        // As for the cluster, the time between slots does not count.
+        laps(&mut self.meters)?;
         let burst = tokio::time::timeout(BURST_TIMEOUT, concurrently(self.in_flight, count, attest)).await;
         let (answers, elapsed) = burst.context("Postgres does not answer")?;
-        // With the time since the previous slot: an idle Postgres only writes what that left behind.
         let cpu = settle(&mut self.meters).await?;
         let mut tally = Tally { elapsed, ..Tally::default() };
         for Timed { took, answer, .. } in answers {
