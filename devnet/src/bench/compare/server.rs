@@ -67,8 +67,12 @@ impl Installation {
         getrandom::fill(&mut random.0).map_err(std::io::Error::from)?;
         let password = random.to_string();
         let password_file = dir.join("password");
+        // Root reads no path that the server's user can replace.
+        let own_copy = dir.with_extension("password");
         DirBuilder::new().mode(0o700).create(&dir)?;
-        files::replace(&password_file, password.as_bytes(), files::SECRET)?;
+        for file in [&password_file, &own_copy] {
+            files::replace(file, password.as_bytes(), files::SECRET)?;
+        }
         if let Some((user, group)) = self.owner {
             [&password_file, &dir].into_iter().try_for_each(|path| chown(path, Some(user), Some(group)))?;
         }
@@ -81,7 +85,7 @@ impl Installation {
         let server = self.serve(scratch, &data, port, if synchronous { "*" } else { "" })?;
         let db = Web3SignerDb {
             url: format!("postgres://{ROLE}@127.0.0.1:{port}/postgres"),
-            password: PasswordSource::File(password_file),
+            password: PasswordSource::File(own_copy),
             server: ServerProof::None,
             deadline: CONNECT_TIMEOUT,
         };
