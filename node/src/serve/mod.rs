@@ -193,14 +193,18 @@ impl Node {
             let _best_effort = audit.clone().anchor_now(&self.cluster, LAST_ANCHOR).await;
         }
         // Concurrently, so that a slow collector does not use up the deadline of the stop.
-        tokio::join!(self.cluster.shutdown(CLUSTER_STOP), OptionFuture::from(self.traces.map(Traces::flush)));
-        self.peer.stop().await;
+        tokio::join!(self.cluster.stop_raft(CLUSTER_STOP), OptionFuture::from(self.traces.map(Traces::flush)));
+        let close_audit = async {
+            self.peer.stop().await;
+            if let Some(audit) = self.audit {
+                // Nothing can record to the audit any more.
+                let _panicked = tokio::task::spawn_blocking(move || audit.close()).await;
+            }
+        };
+        // Concurrently, so that saving a large state keeps neither the peers nor the audit waiting.
+        tokio::join!(self.cluster.close_storage(), close_audit);
         if let Some(metrics) = self.metrics {
             metrics.stop().await;
-        }
-        if let Some(audit) = self.audit {
-            // Nothing can record to the audit any more.
-            let _panicked = tokio::task::spawn_blocking(move || audit.close()).await;
         }
         tracing::info!(milliseconds = begun.elapsed().as_millis(), "node stopped");
     }

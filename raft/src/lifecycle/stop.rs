@@ -21,9 +21,14 @@ const LAST_USE: Duration = Duration::from_secs(5);
 const LAST_USE_PAUSE: Duration = Duration::from_millis(5);
 
 impl Cluster {
-    /// Refuses new proposals, finishes those in flight, hands leadership over as well as possible, stops Raft and
-    /// closes the storage cleanly.
+    /// [`Cluster::stop_raft`], then [`Cluster::close_storage`].
     pub async fn shutdown(&self, deadline: Duration) {
+        self.stop_raft(deadline).await;
+        self.close_storage().await;
+    }
+
+    /// Refuses new proposals, finishes those in flight, hands leadership over as well as possible and stops Raft.
+    pub async fn stop_raft(&self, deadline: Duration) {
         let until = Instant::now() + deadline;
         let led = self.leadership() == Leadership::This;
         self.liveness.stop();
@@ -44,6 +49,11 @@ impl Cluster {
         if let Err(error) = self.consensus.raft.shutdown().await {
             tracing::warn!(%error, "raft did not stop cleanly");
         }
+    }
+
+    /// Saves the state and closes the storage, once Raft has stopped. With 100,000 validators that takes seconds; if it
+    /// is cut, the next start rebuilds the state.
+    pub async fn close_storage(&self) {
         let recovered = self.recovered.lock().ok().and_then(|mut recovered| recovered.take());
         if let Some(recovered) = recovered {
             close(recovered, Some(Arc::clone(&self.consensus.applied))).await;
