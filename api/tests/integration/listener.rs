@@ -88,7 +88,9 @@ async fn status_by_curl(node: &Node, url: &str, body: usize) -> Option<String> {
     Some(String::from_utf8(output.stdout).unwrap())
 }
 
-#[tokio::test(flavor = "multi_thread")]
+/// On one thread, so that head and body of an answer leave together. curl 7 cuts its request short when it sees the head,
+/// which resets the stream, and fails if the body has not come by then.
+#[tokio::test]
 async fn an_answer_before_the_end_of_a_body_is_seen_over_http2() {
     let secret = interop_secret(0);
     let key = secret.public_key();
