@@ -72,7 +72,7 @@ impl Step<'_> {
         let since = self.raise_policy_version();
         let held = HeldPolicy { since, policy: Arc::new(policy.clone()) };
         let before = self.state.policy.as_ref().map(records::policy_record);
-        self.write(before, records::policy_record(&held));
+        self.state.digest.replace(before, records::policy_record(&held));
         self.state.policy = Some(held);
         Outcome::PolicyRenewed(since)
     }
@@ -82,7 +82,7 @@ impl Step<'_> {
             return Outcome::Rejected(rejection);
         }
         if !self.state.tokens.contains_key(&token.id) {
-            self.write(None, records::token_record(token));
+            self.state.digest.replace(None, records::token_record(token));
             self.state.tokens.insert(token.id, Arc::new(token.clone()));
             self.admission_changed = true;
             self.changes.push(Change::TokenAdded { id: token.id, name: token.name.clone() });
@@ -112,7 +112,7 @@ impl Step<'_> {
         let Some(token) = self.state.tokens.remove(id) else {
             return Outcome::TokenRevoked { was_held: false, version: self.state.cluster.policy_version };
         };
-        self.erase(records::token_record(&token));
+        self.state.digest.remove(&records::token_record(&token));
         self.changes.push(Change::TokenRevoked { id: *id, name: token.name.clone() });
         Outcome::TokenRevoked { was_held: true, version: self.raise_policy_version() }
     }
@@ -134,7 +134,7 @@ impl Step<'_> {
             Some(_) | None => {}
         }
         let before = held.map(records::audit_anchor_record);
-        self.write(before, records::audit_anchor_record(anchor));
+        self.state.digest.replace(before, records::audit_anchor_record(anchor));
         self.state.audit_anchors.insert(anchor.public_key, anchor.clone());
         self.changes.push(Change::AuditAnchored(anchor.clone()));
         Outcome::AuditAnchored

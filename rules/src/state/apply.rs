@@ -1,15 +1,13 @@
 //! Applying committed commands, in log order: the only place where the state changes.
 
-use super::digest::Digest;
-use super::records::{self, RecordWrite};
-use super::{Applied, Cluster, Record, State, TouchedKeys};
+use super::records;
+use super::{Applied, Cluster, State, TouchedKeys};
 use crate::command::{
     Change, ClusterIdentity, Command, CommandBatch, HighWatermark, HistoryImport, Outcome, Rejection, SignIntent,
     Verdict,
 };
 use crate::primitives::PublicKey;
 use crate::slashing::{History, Ruling};
-use std::collections::BTreeMap;
 
 /// The first rules version whose records name the node that received the request.
 const RULES_VERSION_WITH_NODE_IDS: u32 = 3;
@@ -17,17 +15,11 @@ const RULES_VERSION_WITH_NODE_IDS: u32 = 3;
 impl State {
     /// Applies one committed batch. Each command sees the effects of those before it.
     pub fn apply(&mut self, batch: &CommandBatch) -> Applied {
-        let mut step = Step {
-            state: self,
-            changes: Vec::new(),
-            touched: TouchedKeys::default(),
-            admission_changed: false,
-            records: BTreeMap::new(),
-        };
+        let mut step =
+            Step { state: self, changes: Vec::new(), touched: TouchedKeys::default(), admission_changed: false };
         let outcomes = batch.commands.iter().map(|command| step.command(command)).collect();
-        let Step { changes, touched, admission_changed, records, .. } = step;
-        let records = records.into_iter().map(|(key, value)| RecordWrite { key, value }).collect();
-        Applied { outcomes, changes, touched, admission_changed, records }
+        let Step { changes, touched, admission_changed, .. } = step;
+        Applied { outcomes, changes, touched, admission_changed }
     }
 }
 
@@ -37,8 +29,6 @@ pub(super) struct Step<'a> {
     pub(super) changes: Vec<Change>,
     pub(super) touched: TouchedKeys,
     pub(super) admission_changed: bool,
-    /// The records that changed; `None` for one that was removed.
-    records: BTreeMap<Vec<u8>, Option<Vec<u8>>>,
 }
 
 impl Step<'_> {
@@ -152,7 +142,7 @@ impl Step<'_> {
 
     pub(super) fn replace_cluster(&mut self, cluster: Cluster) {
         let before = (self.state.cluster != Cluster::default()).then(|| records::cluster_record(&self.state.cluster));
-        self.write(before, records::cluster_record(&cluster));
+        self.state.digest.replace(before, records::cluster_record(&cluster));
         self.state.cluster = cluster;
     }
 
@@ -164,23 +154,7 @@ impl Step<'_> {
         let before =
             (validator.history != History::default()).then(|| records::history_record(public_key, &validator.history));
         validator.history = history;
-        self.write(before, records::history_record(public_key, &history));
-    }
-
-    /// Queues a record write and updates the digest.
-    pub(super) fn write(&mut self, before: Option<Record>, after: Record) {
-        let digest: &mut Digest = &mut self.state.digest;
-        if let Some(before) = &before {
-            digest.remove(before);
-        }
-        digest.add(&after);
-        self.records.insert(after.key, Some(after.value));
-    }
-
-    /// Queues a record deletion and updates the digest.
-    pub(super) fn erase(&mut self, before: Record) {
-        self.state.digest.remove(&before);
-        self.records.insert(before.key, None);
+        self.state.digest.replace(before, records::history_record(public_key, &history));
     }
 }
 

@@ -31,7 +31,7 @@ impl Step<'_> {
         if after != index || mark.index <= after {
             return Outcome::Rejected(Rejection::ArchiveMoved { index });
         }
-        self.write(held.as_ref().map(records::archive_mark_record), records::archive_mark_record(mark));
+        self.state.digest.replace(held.as_ref().map(records::archive_mark_record), records::archive_mark_record(mark));
         self.state.archive_cursor = Some(*mark);
         Outcome::ArchiveAdvanced
     }

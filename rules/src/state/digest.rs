@@ -19,6 +19,13 @@ impl Digest {
         self.combine(record, u64::wrapping_sub);
     }
 
+    pub(super) fn replace(&mut self, before: Option<Record>, after: Record) {
+        if let Some(before) = before {
+            self.remove(&before);
+        }
+        self.add(&after);
+    }
+
     pub(super) fn value(&self) -> Root {
         let mut bytes = [0_u8; 32];
         for (chunk, lane) in bytes.chunks_exact_mut(8).zip(self.0) {

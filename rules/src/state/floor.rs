@@ -80,7 +80,7 @@ impl Step<'_> {
         }
         let before = self.state.floor.as_ref().map(records::floor_record);
         let held = HeldFloor::Raised(*floor);
-        self.write(before, records::floor_record(&held));
+        self.state.digest.replace(before, records::floor_record(&held));
         self.state.floor = Some(held);
         let validators: Vec<PublicKey> = self.state.validators.keys().copied().collect();
         let raised = validators.iter().filter(|public_key| self.raise_to_floor(public_key)).count() as u64;

@@ -31,9 +31,10 @@ fn a_deleted_key_signs_nothing_and_keeps_its_history_for_ever() {
     assert_eq!(applied.outcomes, [deleted(KEY, KeyDeletion::Deleted)]);
     assert_eq!(applied.changes, [Change::KeyRemoved(KEY)]);
     assert_eq!(applied.touched.keys, [KEY].into());
-    let [key, deletions] = &applied.records[..] else { panic!("two records: {:?}", applied.records) };
-    assert_eq!((key.key[0], &key.value), (b'k', &None));
-    assert_eq!((deletions.key[0], deletions.value.is_some()), (b'x', true));
+    let [(key, None), (deletions, Some(_))] = &applied.records[..] else {
+        panic!("two records: {:?}", applied.records)
+    };
+    assert_eq!((key[0], deletions[0]), (b'k', b'x'));
     for (slot, root) in [(5, A), (5, B), (6, A)] {
         assert_eq!(rule(&mut state, block(KEY, slot, root)), Ruling::UnknownKey);
     }
@@ -95,7 +96,7 @@ fn in_one_batch_a_deletion_stands_between_what_comes_before_and_after() {
     let mut state = ready();
     let applied = apply(&mut state, vec![import_key(OTHER, None), delete_key(OTHER)]);
     assert_eq!(applied.changes, [Change::KeyAdded(OTHER), Change::KeyRemoved(OTHER)]);
-    assert_eq!(applied.records.iter().filter(|record| record.value.is_some()).count(), 1, "{:?}", applied.records);
+    assert_eq!(applied.records.len(), 1, "{:?}", applied.records);
     assert_eq!((state.deletions(&OTHER), state.digest()), (1, state.recomputed_digest()));
 }
 

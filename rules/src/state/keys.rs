@@ -51,7 +51,7 @@ impl Step<'_> {
             Some(present) if present == data_key => Outcome::DataKeyHeld,
             Some(_) => Outcome::Rejected(Rejection::DataKeyConflict),
             None => {
-                self.write(None, records::data_key_record(data_key));
+                self.state.digest.replace(None, records::data_key_record(data_key));
                 self.state.data_keys.insert(data_key.id, data_key.clone());
                 self.touched.data_keys.insert(data_key.id);
                 self.changes.push(Change::DataKeyAdded(data_key.id));
@@ -69,7 +69,7 @@ impl Step<'_> {
         self.state.key_counts.remove(id);
         let removed = self.state.data_keys.remove(id);
         if let Some(data_key) = &removed {
-            self.erase(records::data_key_record(data_key));
+            self.state.digest.remove(&records::data_key_record(data_key));
             self.touched.data_keys.insert(*id);
             self.changes.push(Change::DataKeyRemoved(*id));
         }
@@ -102,7 +102,7 @@ impl Step<'_> {
         let duplicate = self.state.holds(&public_key);
         if !duplicate {
             self.raise_to_floor(&public_key);
-            self.write(None, records::key_record(sealed));
+            self.state.digest.replace(None, records::key_record(sealed));
             self.state.validators.entry(public_key).or_default().key = Some(Arc::new(sealed.clone()));
             self.state.count_key(sealed, 1);
             self.touched.keys.insert(public_key);
@@ -130,8 +130,8 @@ impl Step<'_> {
             validator.deletions = deletions.saturating_add(1);
             let before = (deletions > 0).then(|| records::deletions_record(&public_key, deletions));
             let after = records::deletions_record(&public_key, validator.deletions);
-            self.write(before, after);
-            self.erase(records::key_record(&sealed));
+            self.state.digest.replace(before, after);
+            self.state.digest.remove(&records::key_record(&sealed));
             self.state.count_key(&sealed, -1);
             self.touched.keys.insert(public_key);
             self.changes.push(Change::KeyRemoved(public_key));
@@ -162,7 +162,7 @@ impl Step<'_> {
         self.state.count_key(&before, -1);
         self.state.count_key(sealed, 1);
         self.touched.keys.insert(sealed.public_key);
-        self.write(Some(records::key_record(&before)), records::key_record(sealed));
+        self.state.digest.replace(Some(records::key_record(&before)), records::key_record(sealed));
         true
     }
 }

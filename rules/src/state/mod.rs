@@ -1,5 +1,4 @@
-//! The replicated state. Applying a committed [`CommandBatch`] yields [`Applied`]: outcomes, changes and the records that
-//! changed.
+//! The replicated state. Applying a committed [`CommandBatch`] yields [`Applied`]: outcomes and changes.
 //!
 //! This is the only place where slashing verdicts are reached. It uses no I/O, clocks, randomness or logging, so the
 //! same state and batch give the same result on every node.
@@ -40,7 +39,7 @@ use crate::slashing::History;
 use digest::Digest;
 pub use floor::Rebirth;
 pub use nodes::NodeRecord;
-pub use records::{CorruptRecord, RecordWrite};
+pub use records::CorruptRecord;
 use rules::INITIAL_RULES_VERSION;
 pub use rules::{RULES_VERSION, TooNew};
 use serde::{Deserialize, Serialize};
@@ -135,8 +134,6 @@ pub struct Applied {
     pub touched: TouchedKeys,
     /// Whether the policy, its version or the tokens changed, so that admission must be updated.
     pub admission_changed: bool,
-    /// The records that changed or were removed, each once, with its content after the batch.
-    pub records: Vec<RecordWrite>,
 }
 
 /// The keys that a batch added, replaced or removed. Their new values are in the state.

@@ -69,7 +69,7 @@ impl Step<'_> {
         if self.state.join_tokens.len() >= JOIN_TOKENS_MAX {
             return Outcome::Rejected(Rejection::TooManyJoinTokens);
         }
-        self.write(None, records::join_token_record(token));
+        self.state.digest.replace(None, records::join_token_record(token));
         self.state.join_tokens.insert(token.id, token.clone());
         self.changes.push(Change::JoinTokenAdded { id: token.id, node: token.node });
         Outcome::JoinTokenHeld
@@ -79,7 +79,7 @@ impl Step<'_> {
         let Some(token) = self.state.join_tokens.remove(id) else {
             return Outcome::JoinTokenRevoked { was_held: false };
         };
-        self.erase(records::join_token_record(&token));
+        self.state.digest.remove(&records::join_token_record(&token));
         self.changes.push(Change::JoinTokenRevoked { id: *id, node: token.node });
         Outcome::JoinTokenRevoked { was_held: true }
     }
@@ -118,7 +118,7 @@ impl Step<'_> {
         }
         self.forget_join_tokens_of(node);
         if let Some(position) = self.state.positions.remove(&node) {
-            self.erase(records::position_record(node, &position));
+            self.state.digest.remove(&records::position_record(node, &position));
         }
         self.replace_node(node, NodeRecord { retired: true, ..before.unwrap_or_default() });
         self.changes.push(Change::NodeRetired { node });
@@ -136,7 +136,7 @@ impl Step<'_> {
                 continue;
             }
             let before = held.map(|held| records::position_record(*node, &held));
-            self.write(before, records::position_record(*node, position));
+            self.state.digest.replace(before, records::position_record(*node, position));
             self.state.positions.insert(*node, *position);
         }
         Outcome::PositionsNoted
@@ -144,7 +144,7 @@ impl Step<'_> {
 
     fn replace_node(&mut self, node: u64, record: NodeRecord) {
         let before = self.state.nodes.insert(node, record).map(|before| records::node_record(node, &before));
-        self.write(before, records::node_record(node, &record));
+        self.state.digest.replace(before, records::node_record(node, &record));
     }
 
     /// Drops the join tokens for a node id that is used up.
@@ -152,7 +152,7 @@ impl Step<'_> {
         let ids: Vec<[u8; 8]> =
             self.state.join_tokens.values().filter(|token| token.node == node).map(|token| token.id).collect();
         for token in ids.iter().filter_map(|id| self.state.join_tokens.remove(id)).collect::<Vec<_>>() {
-            self.erase(records::join_token_record(&token));
+            self.state.digest.remove(&records::join_token_record(&token));
         }
     }
 }

@@ -46,15 +46,6 @@ const POSITION: u8 = b'q';
 const TOKEN: u8 = b't';
 const DELETIONS: u8 = b'x';
 
-/// A write or deletion of one record.
-#[derive(Debug, Clone, PartialEq, Eq)]
-pub struct RecordWrite {
-    /// Kind and name.
-    pub key: Vec<u8>,
-    /// Encoded content; `None` removes the record if it exists.
-    pub value: Option<Vec<u8>>,
-}
-
 /// A record that this binary cannot read. The store it came from must not be used.
 #[derive(Debug, thiserror::Error)]
 pub enum CorruptRecord {

@@ -77,7 +77,7 @@ impl Step<'_> {
     /// The first id wins, since two leaders may each propose one. Emits no [`Change`]: it is irrelevant to the archive.
     pub(super) fn set_instance(&mut self, instance: InstanceId) -> Outcome {
         if self.state.instance.is_none() {
-            self.write(None, records::instance_record(&instance));
+            self.state.digest.replace(None, records::instance_record(&instance));
             self.state.instance = Some(instance);
         }
         Outcome::Initialised

@@ -49,10 +49,27 @@ pub(super) fn block(public_key: PublicKey, slot: u64, signing_root: Root) -> Sig
     }
 }
 
-pub(super) fn apply(state: &mut State, commands: Vec<Command>) -> Applied {
-    let applied = state.apply(&CommandBatch { proposed_at_ms: 1, checkpoint: None, commands });
+/// [`Applied`], and what it did to the records.
+pub(super) struct Effects {
+    pub(super) outcomes: Vec<Outcome>,
+    pub(super) changes: Vec<Change>,
+    pub(super) touched: TouchedKeys,
+    pub(super) admission_changed: bool,
+    /// Those that differ afterwards, by key; `None` for one that is gone.
+    pub(super) records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
+}
+
+pub(super) fn apply(state: &mut State, commands: Vec<Command>) -> Effects {
+    let by_key = |state: &State| state.records().map(|record| (record.key, record.value)).collect::<BTreeMap<_, _>>();
+    let before = by_key(state);
+    let Applied { outcomes, changes, touched, admission_changed } =
+        state.apply(&CommandBatch { proposed_at_ms: 1, checkpoint: None, commands });
     assert_eq!(state.digest(), state.recomputed_digest());
-    applied
+    let after = by_key(state);
+    let differing: BTreeSet<_> =
+        before.keys().chain(after.keys()).filter(|key| before.get(*key) != after.get(*key)).collect();
+    let records = differing.into_iter().map(|key| (key.clone(), after.get(key).cloned())).collect();
+    Effects { outcomes, changes, touched, admission_changed, records }
 }
 
 pub(super) fn one(state: &mut State, command: Command) -> Outcome {
@@ -174,7 +191,7 @@ fn the_same_key_twice_in_a_batch_is_judged_in_order() {
         Ruling::Safe,
     ];
     assert_eq!(rulings, expected);
-    assert_eq!(applied.records.len(), 1, "each record once, with its last content");
+    assert_eq!(applied.records.len(), 1);
     let signed = applied.changes.iter().filter(|change| change.signed().is_some()).count();
     assert_eq!((signed, applied.changes.len()), (2, 4));
 }

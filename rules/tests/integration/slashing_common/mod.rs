@@ -6,7 +6,7 @@ pub mod oracle;
 
 use consigner_rules::command::{ClusterIdentity, DataKey};
 use consigner_rules::primitives::{ClusterId, RequestId};
-use consigner_rules::state::{Applied, Record, RecordWrite, State, TouchedKeys};
+use consigner_rules::state::{Applied, Record, State, TouchedKeys};
 use consigner_rules::{AgreedDuty, Change, Command, CommandBatch, Outcome, PublicKey, Root, SealedKey, SignIntent};
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -54,19 +54,17 @@ pub fn vectors(name: &str) -> Option<PathBuf> {
     None
 }
 
-/// A state and its simulated store. Checks every guarantee of `Applied` after each batch.
+/// A state that checks every guarantee of `Applied` after each batch.
 #[derive(Clone, Default)]
 pub struct Checked {
     pub state: State,
-    store: BTreeMap<Vec<u8>, Vec<u8>>,
 }
 
 impl Checked {
     /// A node that holds this state already.
     pub fn of(state: State) -> Self {
-        let store = state.records().map(|Record { key, value }| (key, value)).collect();
-        let checked = Self { state, store };
-        checked.assert_store();
+        let checked = Self { state };
+        checked.assert_reloads();
         checked
     }
 
@@ -89,29 +87,22 @@ impl Checked {
         applied.outcomes.remove(0)
     }
 
-    /// Applies a batch and asserts S3, S8 and that the named records are exactly what changed.
+    /// Applies a batch and asserts S3, S8 and that the records hold the whole state.
     pub fn apply(&mut self, batch: &CommandBatch) -> Applied {
         let before = self.state.clone();
         let applied = self.state.apply(batch);
         assert_eq!(applied.outcomes.len(), batch.commands.len(), "one outcome per command");
         assert_watermarks_kept(&before, &self.state);
         assert_keys_follow(&before, batch, &applied, &self.state);
-        for RecordWrite { key, value } in applied.records.clone() {
-            match value {
-                Some(value) => self.store.insert(key, value),
-                None => self.store.remove(&key),
-            };
-        }
-        self.assert_store();
+        self.assert_reloads();
         assert_same_on_another_node(before, batch, &applied, &self.state);
         applied
     }
 
-    fn assert_store(&self) {
+    fn assert_reloads(&self) {
         let records: BTreeMap<_, _> = self.state.records().map(|Record { key, value }| (key, value)).collect();
-        assert_eq!(records, self.store, "what the store was told is what the state holds");
         assert_eq!(self.state.digest(), self.state.recomputed_digest());
-        let loaded = State::from_records(&self.store).expect("own records load");
+        let loaded = State::from_records(&records).expect("own records load");
         assert_eq!(loaded.digest(), self.state.digest());
         assert_eq!(loaded.cluster(), self.state.cluster());
         assert!(loaded.validators().eq(self.state.validators()));
@@ -237,21 +228,18 @@ fn assert_same_on_another_node(before: State, batch_applied: &CommandBatch, appl
     let mut single = before;
     let mut outcomes = Vec::new();
     let mut changes: Vec<Change> = Vec::new();
-    let mut records = BTreeMap::new();
     let mut touched = TouchedKeys::default();
     let mut admission_changed = false;
     for command in &batch_applied.commands {
         let mut step = single.apply(&batch(vec![command.clone()]));
         outcomes.append(&mut step.outcomes);
         changes.append(&mut step.changes);
-        records.extend(step.records.into_iter().map(|record| (record.key, record.value)));
         admission_changed |= step.admission_changed;
         touched.keys.append(&mut step.touched.keys);
         touched.data_keys.append(&mut step.touched.data_keys);
     }
     assert_eq!(outcomes, applied.outcomes);
     assert_eq!(changes, applied.changes);
-    assert!(records.into_iter().eq(applied.records.iter().map(|record| (record.key.clone(), record.value.clone()))));
     assert_eq!(touched, applied.touched);
     assert_eq!(admission_changed, applied.admission_changed);
     let version = |state: &State| (state.cluster().policy_version, state.tokens().cloned().collect::<Vec<_>>());
