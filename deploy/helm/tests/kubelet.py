@@ -84,13 +84,13 @@ class Pod:
         return (self.root / "log").read_text()
 
     def get(self, port, path):
-        """The status of a plain HTTP request to a named port, by the pod's address; None if nothing listens."""
+        """The status of a plain HTTP request to a named port, by the pod's address; None without an answer."""
         [number] = [found["containerPort"] for found in self.container["ports"] if found["name"] == port]
         connection = http.client.HTTPConnection(self.address, number, timeout=60)
         try:
             connection.request("GET", path)
             return connection.getresponse().status
-        except ConnectionRefusedError:
+        except ConnectionError:
             return None
         finally:
             connection.close()
