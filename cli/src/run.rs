@@ -132,9 +132,8 @@ pub fn main(args: &RunArgs) -> CommandResult {
     if early.as_ref().is_some_and(|config| config.metrics.is_some()) {
         consigner_net::prometheus::recorder();
     }
-    let watchdog = early.as_ref().map(serve::watch_preflight).transpose()?;
+    let watchdog = early.as_ref().map(serve::watch_start).transpose()?;
     let loading = async {
-        let _until_loaded = watchdog;
         // A SIGHUP during startup must not end the process.
         let _hangup = tokio::signal::unix::signal(SignalKind::hangup());
         preflight::load(&settings, &user).await
@@ -155,7 +154,7 @@ pub fn main(args: &RunArgs) -> CommandResult {
         _ => {}
     }
     // Boxed for the same reason as other commands.
-    let ended = runtime.block_on(serve::until_stopped(prepared, args.stop_with_stdin).boxed_local());
+    let ended = runtime.block_on(serve::until_stopped(prepared, watchdog, args.stop_with_stdin).boxed_local());
     // Blocking tasks (a read of stdin, a pool) must not delay the exit.
     runtime.shutdown_background();
     // Reported in the node's log format, not as a command's error.

@@ -50,14 +50,14 @@ use preflight::Prepared;
 use readiness::Readiness;
 use reload::Reload;
 use sources::Sources;
-use starting::Watchdog;
+use starting::Probes;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio_util::sync::CancellationToken;
 use traces::Traces;
 
 pub use parts::OnFatal;
-pub use stop::{until_stopped, watch_preflight};
+pub use stop::{until_stopped, watch_start};
 
 /// The time for everything after the requests in flight: a last leader transfer, Raft, storage.
 const CLUSTER_STOP: Duration = Duration::from_millis(2_500);
@@ -96,8 +96,8 @@ impl Node {
     pub async fn start(prepared: Prepared, on_fatal: OnFatal) -> Result<Self> {
         let begun = Instant::now();
         let Prepared { config, chain: (chain, genesis_validators_root), secrets, .. } = prepared;
-        let _watchdog = Watchdog::start(&config, Phase::Audit, on_fatal.clone())?;
-        let mut probes = starting::answer_probes(&config).await;
+        Phase::Audit.begin(None);
+        let probes = Probes::start(config.metrics.clone());
         let chain = Arc::new(chain);
         let identity = ClusterIdentity {
             cluster_id: config.cluster_id,
@@ -115,7 +115,7 @@ impl Node {
         let reload = Reload::new(&sources, parts.token.clone(), parts.audit.clone());
         let app = Arc::new(app(&config, &parts, &reload, key_floor, cluster.clone(), chain, identity));
         Phase::Listeners.begin(None);
-        probes.shutdown().await;
+        probes.stop().await;
         let opened = open_listeners(&config, &parts, &app, peers, &readiness, &on_fatal).await;
         let (listeners, pid_file) = match opened.and_then(|listeners| Ok((listeners, write_pid_file(&config)?))) {
             Ok(opened) => opened,

@@ -5,7 +5,7 @@
 
 use super::parts::OnFatal;
 use super::readiness::Readiness;
-use crate::config::{Config, ListenerName};
+use crate::config::{Config, ListenerName, MetricsConfig};
 use consigner_api::App;
 use consigner_base::error::{Context as _, Result};
 use consigner_net::{AddressRules, HttpListener, ListenerLimits, ListenerOptions, prometheus};
@@ -16,8 +16,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant};
-use tokio::task::JoinSet;
-use tokio_util::sync::CancellationToken;
+use tokio::task::JoinHandle;
+use tokio_util::sync::{CancellationToken, DropGuard};
 
 /// How often the progress is looked at.
 const TICK: Duration = Duration::from_millis(100);
@@ -28,6 +28,9 @@ const TELL_EVERY: Duration = Duration::from_secs(2);
 /// The pause between lines that say the same.
 const REPEAT_EVERY: Duration = Duration::from_secs(30);
 
+/// How long the connections of probes may delay the listeners.
+const PROBES_DRAIN: Duration = Duration::from_secs(1);
+
 /// Watches a start until it is dropped.
 pub struct Watchdog {
     _running: mpsc::Sender<Infallible>,
@@ -35,14 +38,13 @@ pub struct Watchdog {
 
 impl Watchdog {
     /// On a thread of its own, since what hangs may be a thread of the runtime.
-    pub(super) fn start(config: &Config, first: Phase, on_fatal: OnFatal) -> Result<Self> {
-        first.begin(None);
+    pub(super) fn start(config: &Config, on_fatal: OnFatal) -> Result<Self> {
         let (running, started) = mpsc::channel();
         let mut stall = Stall { progress: Progress::now(), length: Duration::ZERO };
         let timeout = config.node.start_timeout;
         let data_dir = config.node.data_dir.clone();
         let watch = move || {
-            let mut pace = Pace::new(Instant::now());
+            let mut throttle = Throttle::new(Instant::now());
             while started.recv_timeout(TICK) == Err(RecvTimeoutError::Timeout) {
                 let progress = Progress::now();
                 if stall.tick(progress) >= timeout {
@@ -52,7 +54,7 @@ impl Watchdog {
                          slow, raise node.start-timeout"
                     ));
                 }
-                if pace.is_due(progress, Instant::now()) {
+                if throttle.is_due(progress, Instant::now()) {
                     tracing::info!("starting: {progress}");
                 }
             }
@@ -93,12 +95,12 @@ fn cure(phase: Phase, data_dir: &Path) -> String {
 }
 
 /// Keeps the lines about a start readable: none for a quick one, and few that repeat.
-struct Pace<T> {
+struct Throttle<T> {
     told: Option<T>,
     at: Instant,
 }
 
-impl<T: PartialEq> Pace<T> {
+impl<T: PartialEq> Throttle<T> {
     const fn new(now: Instant) -> Self {
         Self { told: None, at: now }
     }
@@ -113,38 +115,61 @@ impl<T: PartialEq> Pace<T> {
     }
 }
 
-/// Answers the probes of the metrics listener with the progress, until the set is shut down.
+/// Answers the probes of the metrics listener with the progress, while a start is slow.
 ///
 /// On loopback only, because the policy, which may narrow who reaches that listener, is not loaded yet. If the port is
 /// taken, the real listener says so.
-pub(super) async fn answer_probes(config: &Config) -> JoinSet<usize> {
-    let mut serving = JoinSet::new();
-    let Some(metrics) = &config.metrics else { return serving };
-    let mut addr = metrics.listen;
+pub(super) struct Probes {
+    serving: JoinHandle<()>,
+    stop: DropGuard,
+}
+
+impl Probes {
+    /// A quick start keeps the port closed, since scripts take an open port for a node that serves.
+    pub(super) fn start(metrics: Option<MetricsConfig>) -> Self {
+        let stop = CancellationToken::new();
+        let stopped = stop.clone();
+        let serving = tokio::spawn(async move {
+            if let Some(metrics) = metrics
+                && tokio::time::timeout(TELL_EVERY, stopped.cancelled()).await.is_err()
+            {
+                answer_probes(metrics, stopped).await;
+            }
+        });
+        Self { serving, stop: stop.drop_guard() }
+    }
+
+    /// Frees the port, and closes the connections: a scraper that kept one would hear of the start for ever.
+    pub(super) async fn stop(self) {
+        drop(self.stop);
+        let _panicked = self.serving.await;
+    }
+}
+
+async fn answer_probes(metrics: MetricsConfig, stop: CancellationToken) {
+    let MetricsConfig { listen: mut addr, host_allowlist, ip_allowlist } = metrics;
     if addr.ip().is_unspecified() {
         addr.set_ip(if addr.is_ipv4() { Ipv4Addr::LOCALHOST.into() } else { Ipv6Addr::LOCALHOST.into() });
     }
-    let name = ListenerName::Metrics.to_string();
-    let options = ListenerOptions { name, addr, tls: None, limits: ListenerLimits::default() };
+    let limits = ListenerLimits { drain_timeout: PROBES_DRAIN, ..ListenerLimits::default() };
+    let options = ListenerOptions { name: ListenerName::Metrics.to_string(), addr, tls: None, limits };
     if addr.ip().is_loopback()
         && let Ok(socket) = HttpListener::bind(options).await
     {
-        let socket = socket.with_addresses(AddressRules::new(metrics.ip_allowlist.clone()));
         let reason = || format!("the node is starting: {}", Progress::now());
-        let service = prometheus::unavailable(metrics.host_allowlist.clone(), reason);
-        serving.spawn(socket.serve(service, CancellationToken::new()));
+        let service = prometheus::unavailable(host_allowlist, reason);
+        socket.with_addresses(AddressRules::new(ip_allowlist)).serve(service, stop).await;
     }
-    serving
 }
 
 /// Logs what a node whose listeners are open waits for, until it is ready for the first time.
 pub(super) async fn tell_until_ready(app: Arc<App>, readiness: Readiness, begun: Instant) {
     let key_loader = app.key_loader.clone();
     let node_ready = readiness.for_api(move || key_loader.not_ready());
-    let mut pace = Pace::new(Instant::now());
+    let mut throttle = Throttle::new(Instant::now());
     while let Err(reason) = consigner_api::check_ready(&app, &node_ready) {
         let keys = app.keyring.len();
-        if pace.is_due((reason.clone(), keys), Instant::now()) {
+        if throttle.is_due((reason.clone(), keys), Instant::now()) {
             tracing::info!(keys, applied = app.cluster.status().applied_index, "not ready yet: {reason}");
         }
         tokio::time::sleep(TICK).await;
@@ -155,6 +180,38 @@ pub(super) async fn tell_until_ready(app: Arc<App>, readiness: Readiness, begun:
 #[cfg(test)]
 mod tests {
     use super::*;
+    use consigner_net::{HostAllowlist, IpAllowlist};
+    use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+    use tokio::net::{TcpSocket, TcpStream};
+
+    #[tokio::test]
+    async fn the_connection_of_a_probe_ends_with_the_start() {
+        // Bound but not listening: the port stays ours, and the listener can share it.
+        let reserved = TcpSocket::new_v4().unwrap();
+        reserved.set_reuseaddr(true).unwrap();
+        reserved.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+        let listen = reserved.local_addr().unwrap();
+        let host_allowlist = HostAllowlist::parse(&["localhost"]).unwrap();
+        let metrics = MetricsConfig { listen, host_allowlist, ip_allowlist: IpAllowlist::default() };
+        let probes = Probes::start(Some(metrics));
+        let scrape = async {
+            let mut kept = loop {
+                match TcpStream::connect(listen).await {
+                    Ok(connection) => break connection,
+                    Err(_) => tokio::time::sleep(TICK).await,
+                }
+            };
+            kept.write_all(b"GET /metrics HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
+            let mut status = [0; 12];
+            kept.read_exact(&mut status).await.unwrap();
+            assert_eq!(&status, b"HTTP/1.1 503");
+            probes.stop().await;
+            let mut rest = String::new();
+            kept.read_to_string(&mut rest).await.unwrap();
+            assert!(rest.contains("the node is starting"), "{rest}");
+        };
+        tokio::time::timeout(Duration::from_secs(20), scrape).await.expect("the connection is closed");
+    }
 
     #[test]
     fn a_start_that_advances_never_stalls_however_long_it_takes() {
@@ -168,8 +225,8 @@ mod tests {
     #[test]
     fn news_is_told_every_two_seconds_and_the_same_every_thirty() {
         let begun = Instant::now();
-        let mut pace = Pace::new(begun);
-        let mut is_due = |second: &u64| pace.is_due((*second).min(5), begun + Duration::from_secs(*second));
+        let mut throttle = Throttle::new(begun);
+        let mut is_due = |second: &u64| throttle.is_due((*second).min(5), begun + Duration::from_secs(*second));
         assert_eq!((0..70).filter(&mut is_due).collect::<Vec<_>>(), [2, 4, 6, 36, 66]);
     }
 }

@@ -6,7 +6,6 @@ use super::starting::Watchdog;
 use super::{Node, OnFatal};
 use crate::config::{Config, LogConfig};
 use consigner_base::error::{Context as _, Result};
-use consigner_storage::progress::Phase;
 use std::io::Read as _;
 use std::pin::pin;
 use std::sync::Arc;
@@ -21,7 +20,7 @@ const STOP_DEADLINE: Duration = Duration::from_millis(9_500);
 ///
 /// A fatal error after the start (disk, divergence) ends the process at once with exit code 1: nothing may be
 /// acknowledged after it, and a graceful shutdown would write to the same disk.
-pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<()> {
+pub async fn until_stopped(prepared: Prepared, watchdog: Option<Watchdog>, stop_with_stdin: bool) -> Result<()> {
     let hardening = consigner_keys::harden_process();
     if hardening.complete() {
         tracing::info!("{hardening}");
@@ -40,7 +39,10 @@ pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<
             () = stdin_end(stop_with_stdin) => "the supervisor is gone",
         }
     });
-    let mut start = pin!(Node::start(prepared, exit_on_fatal()));
+    let mut start = pin!(async {
+        let _until_started = watchdog;
+        Node::start(prepared, exit_on_fatal()).await
+    });
     let (started, why) = tokio::select! {
         started = &mut start => {
             let node = started?;
@@ -68,15 +70,15 @@ pub async fn until_stopped(prepared: Prepared, stop_with_stdin: bool) -> Result<
     })
 }
 
-/// Ends the process if [`preflight::load`](super::preflight::load) hangs, as on a dead mount, until the result is dropped.
-pub fn watch_preflight(config: &Config) -> Result<Watchdog> {
+/// Ends the process if its start hangs, as on a dead mount. Called before the preflight; [`until_stopped`] ends the watch.
+pub fn watch_start(config: &Config) -> Result<Watchdog> {
     let log = LogConfig { level: "error".to_owned(), format: config.log.format };
     let exit = move |reason: &str| {
-        // The log starts only after the preflight.
+        // During the preflight there is no log yet.
         super::logging::start(&log);
         exit_on_fatal()(reason);
     };
-    Watchdog::start(config, Phase::Files, Arc::new(exit))
+    Watchdog::start(config, Arc::new(exit))
 }
 
 fn exit_on_fatal() -> OnFatal {

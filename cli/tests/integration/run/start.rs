@@ -28,8 +28,11 @@ fn a_start_that_hangs_says_where_and_is_ended_but_not_one_that_waits_for_its_clu
 
     let hung = run(&config, &log, &[]);
     until_logged(&log, "starting: checking the snapshots");
-    let (code, _, said) = health(&config, &[]);
-    assert!(code == 1 && said.contains("not ready: the node is starting: checking the snapshots"), "{said}");
+    let code = eventually("the phase in `health`", START, || {
+        let (code, _, said) = health(&config, &[]);
+        said.contains("not ready: the node is starting: checking the snapshots").then_some(code)
+    });
+    assert_eq!(code, 1);
     drop(hung);
 
     let other = tempfile::tempdir().unwrap();
