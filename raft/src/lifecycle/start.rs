@@ -151,7 +151,8 @@ async fn recover_checked(options: &ClusterOptions) -> Result<(Recovered, SameNet
             Ok((recovered, network))
         }
         Err(wrong) => {
-            close(recovered, None).await;
+            // Nothing was applied since the store was opened.
+            close(recovered, |_| Ok(())).await;
             Err(wrong.into())
         }
     }

@@ -1,11 +1,12 @@
 //! Stops a node gracefully.
 
 use crate::cluster::Cluster;
-use crate::consensus::state_machine::SharedState;
 use crate::disk::recover::Recovered;
 use crate::election::transfer::TransferError;
 use crate::types::Leadership;
-use consigner_base::error::Context as _;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
+use consigner_storage::StateStore;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -55,15 +56,24 @@ impl Cluster {
     /// is cut, the next start rebuilds the state.
     pub async fn close_storage(&self) {
         let recovered = self.recovered.lock().ok().and_then(|mut recovered| recovered.take());
-        if let Some(recovered) = recovered {
-            close(recovered, Some(Arc::clone(&self.consensus.applied))).await;
-        }
+        let Some(recovered) = recovered else { return };
+        let applied = Arc::clone(&self.consensus.applied);
+        let is_full = self.disk.is_stopped();
+        let save = move |store: &StateStore| {
+            // The state might take the room that the next start needs.
+            if is_full {
+                store.flush_durable()?;
+                bail!("the disk is too full for a copy of the state");
+            }
+            applied.save(store)
+        };
+        close(recovered, save).await;
     }
 }
 
-/// Closes the storage in order: the clean-shutdown marker is the last write. Without `applied`, nothing was applied since
-/// the store was opened.
-pub async fn close(recovered: Recovered, applied: Option<Arc<SharedState>>) {
+/// Closes the storage in order: the clean-shutdown marker is the last write, and only follows a `save` that has brought
+/// the store up to date.
+pub async fn close(recovered: Recovered, save: impl FnOnce(&StateStore) -> Result<()> + Send + 'static) {
     let Recovered { dir, store, outbox, wal, snapshots, .. } = recovered;
     drop((outbox, wal, snapshots));
     // The outbox keeper or a reader may still be using the store on another thread.
@@ -74,7 +84,7 @@ pub async fn close(recovered: Recovered, applied: Option<Arc<SharedState>>) {
     let closing = tokio::task::spawn_blocking(move || {
         let store = Arc::into_inner(store).context("the state machine is still in use");
         let closed = store.and_then(|store| {
-            applied.map_or(Ok(()), |applied| applied.save(&store))?;
+            save(&store)?;
             Ok(store.close()?)
         });
         drop(dir);

@@ -87,6 +87,23 @@ async fn a_leader_whose_disk_is_full_hands_over_and_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_stop_saves_no_state_to_a_full_disk_and_loses_none() {
+    let percent = Arc::new(AtomicU64::new(50));
+    let mut lab = lab_with(|_| disk_at(Arc::clone(&percent)), 1).await;
+    for (target, used, level) in [(1, 50, DiskLevel::Fine), (2, 96, DiskLevel::Stopped)] {
+        attest(lab.cluster(1), target).await.unwrap();
+        percent.store(used, Ordering::Relaxed);
+        until("the level", || lab.cluster(1).disk().level == level).await;
+        lab.stop(1).await;
+        assert_eq!(lab.data_dir(1).join("state/clean").exists(), level == DiskLevel::Fine, "{used} %");
+        percent.store(50, Ordering::Relaxed);
+        lab.start(1).await;
+        let double = sign(lab.cluster(1), &attestation(target - 1, target, 2)).await;
+        assert!(matches!(double, Err(AuthorizeError::Refused { .. })), "{used} %: {double:?}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn the_log_stays_within_its_bytes_and_nothing_unarchived_is_lost() {
     const LIMIT: u64 = 1 << 20;
     const SEGMENT: u64 = 8 << 20;
