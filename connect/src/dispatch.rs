@@ -21,6 +21,8 @@ use std::time::{Duration, Instant};
 use tokio::sync::Semaphore;
 use tokio::time::sleep_until;
 
+const BATCH_PATH: &str = "/api/v1/eth2/sign";
+
 /// Kept-alive connections per node: a large client's burst at the beginning of a slot, without a handshake for each.
 const IDLE_PER_NODE_MAX: usize = 64;
 
@@ -286,6 +288,10 @@ impl Dispatch<'_> {
 /// A 4xx, above all 412, is the cluster's verdict on the request and must not be retried on another node.
 fn classify(response: Response, path: &str) -> AttemptResult {
     let status = response.status;
+    // But a node of an earlier release only lacks this route. The others answer an unknown key inside the batch.
+    if status == StatusCode::NOT_FOUND && path.split('?').next() == Some(BATCH_PATH) {
+        return AttemptResult::NotNow(response);
+    }
     if status.is_success() || status.is_client_error() {
         return AttemptResult::Good(response);
     }

@@ -66,6 +66,16 @@ async fn verdicts_pass_unchanged_and_are_asked_for_once() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_batch_passes_a_node_of_an_earlier_release() {
+    let world = World::new();
+    let earlier = FakeNode::start(&world, Manner::Answer(404, "text/plain", "no such path")).await;
+    let upgraded = FakeNode::start(&world, SIGNED).await;
+    let sidecar = world.sidecar(&[&earlier, &upgraded]).await;
+    assert!(is_signed(&world.send(&sidecar, Method::POST, "/api/v1/eth2/sign", &[], "{}").await));
+    assert_eq!((earlier.count(), upgraded.count()), (1, 1));
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn what_a_node_cannot_now_another_one_does() {
     for status in [500, 502, 503, 504, 302] {
         let world = World::new();
