@@ -1,7 +1,7 @@
 //! Three nodes: what a follower does with a request, and what it looks like to a load balancer.
 
 use crate::support::messages::{EPOCH, attestation, mainnet, randao};
-use crate::support::{Ask, LONG, Node, Site, get, post, sign_path};
+use crate::support::{Ask, LONG, Node, Site, batch, get, post, sign_path};
 use consigner_api::FollowerRequests;
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
@@ -85,6 +85,8 @@ async fn the_configured_mode_overrides_what_is_known_of_the_client() {
         let answer = sign(&path, &attestation(EPOCH, EPOCH + 1, 9), agent).through(&nodes[1].router_with(mode)).await;
         assert_eq!(answer.status, status, "{mode:?}: {}", answer.body);
     }
+    let forwarded = batch(&[key], &attestation(EPOCH, EPOCH + 1, 9)).header(USER_AGENT, FOLLOWS).of(&nodes[1]).await;
+    assert_eq!(forwarded.statuses(), [200], "under `auto` no batch is redirected");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]

@@ -5,14 +5,14 @@
 use crate::support;
 use crate::support::mirror::Held;
 use crate::support::{DEADLINE, KEY, Lab, attestation, block, import, request, sealed, sign};
-use consigner_raft::{AuthorizeError, Change, Release, Timing};
+use consigner_raft::{AuthorizeError, Change, Release, Routing, Timing};
 use consigner_rules::command::{DataKey, HistoryImport, ImportedBlock, KeyDeletion, ResealedKey};
 use consigner_rules::message::SignPath;
 use consigner_rules::permit::UnslashableType;
 use consigner_rules::{Command, Outcome, PublicKey, Root, SignRequest, SigningType};
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 const OTHER: PublicKey = PublicKey([2; 48]);
@@ -307,6 +307,34 @@ async fn a_deleted_key_that_comes_back_with_an_older_history_signs_nothing_below
         }
         assert!(sign(lab.cluster(id), &block(100 + id, 1)).await.is_ok());
     }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_unknown_key_does_not_use_up_the_time_of_its_batch() {
+    let mut lab = Lab::new(3, 1_000);
+    lab.timing.leader_wait = Duration::from_secs(24);
+    lab.found().await;
+    let alone = lab.follower().await;
+    let cluster = lab.cluster(alone).clone();
+    cluster.barrier(DEADLINE).await.unwrap();
+    let others = (1..=3).filter(|id| *id != alone);
+    for id in others.clone() {
+        lab.stop(id).await;
+    }
+    let requests = [SignRequest { public_key: OTHER, ..block(1, 1) }, block(1, 1)];
+    let admissions = AtomicUsize::new(0);
+    let admit = |_: &_, _: &_| {
+        admissions.fetch_add(1, Ordering::Relaxed);
+        Ok(())
+    };
+    let quorum_returns = async {
+        support::until("the barrier to be given up", || admissions.load(Ordering::Relaxed) > requests.len()).await;
+        for id in others {
+            lab.start(id).await;
+        }
+    };
+    let (answers, ()) = tokio::join!(cluster.authorize(&requests, "client", Routing::Forward, &admit), quorum_returns);
+    assert!(matches!(answers[..], [Err(AuthorizeError::Unavailable { .. }), Ok(_)]), "{answers:?}");
 }
 
 /// S6: a deletion that could not reach this node counts on this.
