@@ -1,6 +1,6 @@
 //! `consigner bench` beside a real Postgres and beside another program.
 
-use crate::common::{Dev, START, STOP, consigner, deployment, eventually, free_base_port, output};
+use crate::common::{Dev, START, STOP, TEST_OVERLAY, consigner, deployment, eventually, free_base_port, output};
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt as _;
@@ -14,6 +14,14 @@ fn bench(empty: &Path, arguments: &[&str]) -> Command {
     let mut command = consigner();
     command.arg("bench").args(arguments).current_dir(empty).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
+}
+
+/// Writes the program `other`, and returns its path.
+fn script(dir: &Path, commands: &str) -> String {
+    let path = dir.join("other");
+    std::fs::write(&path, format!("#!/bin/sh\n{commands}\n")).unwrap();
+    std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
+    path.to_str().unwrap().to_owned()
 }
 
 /// The temporary directory, from the line that says what is started in it.
@@ -56,7 +64,8 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
         // Three nodes on a busy machine may lose their leader for a moment, and the benchmark repeats nothing.
         let count = |field: &str| column["attestation"][field].as_u64().unwrap();
         assert_eq!(count("count") + count("errors"), 8, "{column}");
-        assert!(!column["first_error"].to_string().contains("412 "), "{column}");
+        let is_late = |error: &str| ["503 ", "no answer within"].iter().any(|words| error.contains(words));
+        assert!(column["first_error"].as_str().is_none_or(is_late), "{column}");
         assert!(count("count") == 0 || column["attestation_ratio"].as_f64().unwrap() > 0.0, "{column}");
     }
     assert_eq!(columns[4]["attestation"]["count"], 8);
@@ -81,17 +90,18 @@ fn a_running_cluster_is_measured_alone_and_beside_another_program() {
     assert_eq!(report["duties"]["attestation"]["count"], 6);
     assert_eq!(report["batch"], 2);
 
-    let (code, table, progress) = output(&[&bench[..], &["--against", PROGRAM]].concat());
+    let overlay = dir.path().join("overlay.yaml");
+    std::fs::write(&overlay, TEST_OVERLAY).unwrap();
+    let patient = script(dir.path(), &format!("exec '{PROGRAM}' \"$@\" --config-overlay '{}'", overlay.display()));
+    let (code, table, progress) = output(&[&bench[..], &["--against", &patient]].concat());
     assert_eq!(code, 0, "{table}{progress}");
     assert!(table.starts_with("96 validators, 2 slots, 1 nodes"), "{table}");
-    assert!(table.contains("| `consigner` |\n|---|") && table.contains("of its attestation p99"), "{table}");
+    assert!(table.contains("| `other` |\n|---|") && table.contains("of its attestation p99"), "{table}");
     assert_nothing_is_left(&scratch(&progress));
     assert_eq!(deployment(dir.path()), before, "no node was killed");
 
-    let other = dir.path().join("other");
-    std::fs::write(&other, "#!/bin/sh\necho no such command\nexit 2\n").unwrap();
-    std::fs::set_permissions(&other, std::fs::Permissions::from_mode(0o755)).unwrap();
-    let (code, _, progress) = output(&[&bench[..], &["--against", other.to_str().unwrap()]].concat());
+    let other = script(dir.path(), "echo no such command\nexit 2");
+    let (code, _, progress) = output(&[&bench[..], &["--against", &other]].concat());
     assert_eq!(code, 1);
     assert!(progress.contains("ended with exit status: 2: no such command"), "{progress}");
     assert_nothing_is_left(&scratch(&progress));

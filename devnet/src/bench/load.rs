@@ -178,7 +178,13 @@ struct KeyResult {
     identifier: PublicKey,
     signature: Option<Signature>,
     #[serde(default)]
-    error: serde_json::Value,
+    error: KeyError,
+}
+
+#[derive(Default, Deserialize)]
+struct KeyError {
+    code: u16,
+    message: String,
 }
 
 fn signatures(answer: Answer, keys: &[PublicKey]) -> Result<Vec<Result<Signature, String>>, String> {
@@ -186,7 +192,9 @@ fn signatures(answer: Answer, keys: &[PublicKey]) -> Result<Vec<Result<Signature
     if !results.iter().map(|result| &result.identifier).eq(keys) {
         return Err("the results of a batch are not those of its keys".to_owned());
     }
-    Ok(results.into_iter().map(|result| result.signature.ok_or_else(|| result.error.to_string())).collect())
+    let signed =
+        |KeyResult { signature, error, .. }| signature.ok_or_else(|| format!("{} {}", error.code, error.message));
+    Ok(results.into_iter().map(signed).collect())
 }
 
 impl Burst {

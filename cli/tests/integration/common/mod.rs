@@ -58,7 +58,7 @@ pub struct Dev {
 /// Settings for every node, so that the machine's state does not affect a test. The disk thresholds are raised from 80
 /// % and 95 %. Requests wait out a spurious election instead of getting 503 after 2 s, but for less than the 6 s
 /// timeout of the clients here.
-const TEST_OVERLAY: &str = "disk: {warn-percent: 98, stop-percent: 99}\nraft: {leader-wait: 5s}\n";
+pub const TEST_OVERLAY: &str = "disk: {warn-percent: 98, stop-percent: 99}\nraft: {leader-wait: 5s}\n";
 
 /// The arguments, with [`TEST_OVERLAY`] added to their configuration overlay.
 fn patient(arguments: &[&str]) -> (Vec<String>, tempfile::NamedTempFile) {
