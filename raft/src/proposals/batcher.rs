@@ -1,7 +1,7 @@
 //! Gathers commands into log entries: all that is queued when a slot frees goes into one entry.
 //!
 //! openraft 0.9 neither groups writes nor limits them, and livelocks above the speed of the disk. So all commands pass
-//! here, and at most [`LINE`] entries wait for disks at once. Callers retry; the batcher does not. Commands that are
+//! here, and one entry waits for the disks at a time. Callers retry; the batcher does not. Commands that are
 //! submitted together share an entry.
 
 use crate::consensus::raft_types::{Proposal, Raft, TypeConfig};
@@ -22,10 +22,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, TryAcquireError, mpsc, oneshot};
 use tokio::time::Instant;
-
-/// Entries in line at once. Measured: two keep the disks busy, four are slower. An entry leaves the line when it is
-/// committed, or once it has taken longer than the disks need: the rest is network latency.
-const LINE: u32 = 2;
 
 /// Entries in flight at once.
 const SLOTS: u32 = 8;
@@ -118,7 +114,7 @@ impl Batcher {
         // Unbounded in form only: every command holds one of `waiting`.
         let (jobs, arrivals) = mpsc::unbounded_channel();
         let slots = Arc::new(Semaphore::new(SLOTS as usize));
-        let line = Arc::new(Semaphore::new(LINE as usize));
+        let line = Arc::new(Semaphore::new(1));
         let queue = Queue { line, slots: Arc::clone(&slots), arrivals, lanes: Lanes::default() };
         let waiting = Arc::new(Semaphore::new(WAITING_MAX));
         (Self { jobs, waiting, others: Arc::new(Semaphore::new(OTHERS_WAITING_MAX)), slots }, queue)
@@ -172,7 +168,8 @@ impl Batcher {
 pub struct Batch {
     pub commands: Vec<Command>,
     pub replies: Replies,
-    /// One of [`LINE`].
+    /// Keeps the next entry waiting until this one is committed, or has taken longer than the disks need: the rest is
+    /// network latency. A second place would only make entries smaller, and so a burst dearer and no faster.
     pub place: OwnedSemaphorePermit,
     /// One of [`SLOTS`].
     pub slot: OwnedSemaphorePermit,
@@ -234,14 +231,14 @@ impl Worker {
         since.is_some_and(|millis| Duration::from_millis(millis) > self.lease + self.turn())
     }
 
-    /// How long an entry stays in line at most.
+    /// How long an entry keeps the next waiting at most.
     fn turn(&self) -> Duration {
         let latencies = &self.links.latencies;
         let metrics = self.raft.metrics();
         let distance = latencies.to_quorum(&metrics.borrow());
         let disk = latencies.usual(self.links.me().node_id, Work::Write).unwrap_or_default();
-        // Every entry in line is written twice, one after the other: here and by the followers.
-        turn(distance).max(disk * 2 * LINE)
+        // An entry is written twice, one after the other: here and by the followers.
+        turn(distance).max(disk * 2)
     }
 
     /// Hands one entry to openraft, in this task so that entries keep the order of their commands, and awaits its
