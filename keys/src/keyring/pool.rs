@@ -71,8 +71,12 @@ impl<T> PriorityQueue<T> {
         self.0.iter().map(VecDeque::len).sum()
     }
 
-    fn push(&mut self, work: T, urgency: SignPriority) {
-        self.0[urgency as usize].push_back(work);
+    /// Returns whether the item needs a thread of its own. If not, it is taken with the one before it.
+    fn push(&mut self, work: T, urgency: SignPriority, alike: impl Fn(&T, &T) -> bool) -> bool {
+        let queue = &mut self.0[urgency as usize];
+        let joins = queue.len() < GROUP_MAX && queue.back().is_some_and(|last| alike(last, &work));
+        queue.push_back(work);
+        !joins
     }
 
     /// The most urgent item, and those right behind it that are `alike`.
@@ -106,9 +110,11 @@ impl Pool {
         if state.waiting.len() >= self.queue.limit {
             return Err(SignError::Overloaded);
         }
-        state.waiting.push(work, urgency);
+        let needs_thread = state.waiting.push(work, urgency, SignJob::has_root_of);
         drop(state);
-        self.queue.filled.notify_one();
+        if needs_thread {
+            self.queue.filled.notify_one();
+        }
         Ok(())
     }
 
@@ -145,10 +151,9 @@ impl Queue {
     }
 
     fn next(&self) -> Option<Vec<SignJob>> {
-        let same_root = |one: &SignJob, other: &SignJob| one.permit.signing_root() == other.permit.signing_root();
         let mut state = self.lock();
         loop {
-            if let Some(group) = state.waiting.pop_group(same_root) {
+            if let Some(group) = state.waiting.pop_group(SignJob::has_root_of) {
                 return Some(group);
             }
             if !state.open {
@@ -210,6 +215,10 @@ fn erase_stack() {
 }
 
 impl SignJob {
+    fn has_root_of(&self, other: &Self) -> bool {
+        self.permit.signing_root() == other.permit.signing_root()
+    }
+
     fn answer(self, answer: Result<Signature, SignError>) {
         self.span.end(|record| {
             if let Err(error) = &answer {
@@ -238,7 +247,7 @@ mod tests {
             (SignPriority::High, "second high"),
             (SignPriority::Middle, "second middle"),
         ] {
-            waiting.push(name, urgency);
+            waiting.push(name, urgency, PartialEq::eq);
         }
         assert_eq!(waiting.len(), 6);
         let order: Vec<&str> = std::iter::from_fn(|| waiting.pop_group(|one, other| one == other)).flatten().collect();
@@ -248,12 +257,21 @@ mod tests {
     }
 
     #[test]
+    fn only_what_joins_a_waiting_group_needs_no_thread() {
+        let mut waiting = PriorityQueue::default();
+        let mut push = |root, urgency| waiting.push(root, urgency, PartialEq::eq);
+        assert_eq!(['a', 'a', 'b', 'a'].map(|root| push(root, SignPriority::Low)), [true, false, true, true]);
+        let needing: Vec<usize> = (0..=GROUP_MAX).filter(|_| push('a', SignPriority::Middle)).collect();
+        assert_eq!(needing, [0, GROUP_MAX]);
+    }
+
+    #[test]
     fn a_group_is_bounded_and_overtakes_nothing() {
         let mut waiting = PriorityQueue::default();
         for root in [vec!['a'; GROUP_MAX + 1], vec!['b', 'a']].concat() {
-            waiting.push(root, SignPriority::Middle);
+            waiting.push(root, SignPriority::Middle, PartialEq::eq);
         }
-        waiting.push('a', SignPriority::Low);
+        waiting.push('a', SignPriority::Low, PartialEq::eq);
         let groups: Vec<Vec<char>> = std::iter::from_fn(|| waiting.pop_group(|one, other| one == other)).collect();
         assert_eq!(groups, [vec!['a'; GROUP_MAX], vec!['a'], vec!['b'], vec!['a'], vec!['a']]);
     }
