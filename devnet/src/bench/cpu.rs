@@ -121,6 +121,35 @@ pub fn laps(meters: &mut [Meter]) -> Result<Vec<Duration>> {
     meters.iter_mut().map(Meter::lap).collect()
 }
 
+/// The time of this machine's cores since it started, in clock ticks.
+#[derive(Debug, Clone, Copy)]
+pub struct CoreTime {
+    /// Used by processes and the kernel.
+    used: u64,
+    /// Wanted, but given to other virtual machines.
+    stolen: u64,
+}
+
+impl CoreTime {
+    /// Zero where `/proc/stat` is hidden.
+    pub fn now() -> Self {
+        Self::of(&std::fs::read_to_string("/proc/stat").unwrap_or_default())
+    }
+
+    fn of(stat: &str) -> Self {
+        let mut fields = stat.split_ascii_whitespace().skip(1).map(|field| field.parse().unwrap_or(0));
+        let [user, nice, system, _idle, _waiting, interrupts, soft_interrupts, stolen]: [u64; 8] =
+            std::array::from_fn(|_| fields.next().unwrap_or(0));
+        Self { used: user + nice + system + interrupts + soft_interrupts, stolen }
+    }
+
+    /// Of the time that was wanted since `before`, the share that was stolen.
+    pub fn steal_percent(self, before: Self) -> u64 {
+        let stolen = self.stolen.saturating_sub(before.stolen);
+        (stolen * 100).checked_div(stolen + self.used.saturating_sub(before.used)).unwrap_or(0)
+    }
+}
+
 /// CPU microseconds of some plain BLS signatures, each of another root. Time without a core does not count.
 pub fn plain_signatures(slot: u64) -> Vec<f64> {
     let reference = ReferenceSigner::new();
@@ -159,4 +188,16 @@ fn numbered(dir: &str) -> impl Iterator<Item = u32> + use<> {
 /// `USER_HZ` is 100 on every architecture that Rust supports.
 const fn ticks(count: u64) -> Duration {
     Duration::from_millis(count * 10)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn steal_is_a_share_of_the_time_that_was_wanted() {
+        let before = CoreTime::of("cpu  10 0 10 500 7 0 0 100 0 0\ncpu0 1 2 3");
+        assert_eq!(CoreTime::of("cpu  50 5 20 900 90 2 3 120 0 0\n").steal_percent(before), 25);
+        assert_eq!(CoreTime::of("").steal_percent(CoreTime::of("")), 0);
+    }
 }

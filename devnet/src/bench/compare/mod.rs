@@ -134,7 +134,9 @@ async fn compare(options: &BenchOptions, others: &Others, scratch: &mut Scratch,
     say(&format!("measuring {} slots on each of {} sides", options.slots, sides.len()));
     take_turns(&mut ours, &mut sides, WARM_UP_SLOTS).await?;
     sides.iter_mut().for_each(|side| side.measured = Measured::default());
+    let before = cpu::CoreTime::now();
     let plain_us = take_turns(&mut ours, &mut sides, options.slots).await?;
+    let steal_percent = cpu::CoreTime::now().steal_percent(before);
     let kills = options.kills.unwrap_or(if running.is_some() { 0 } else { KILLS });
     if kills > 0 {
         say(&format!("killing the leader {kills} times"));
@@ -145,7 +147,7 @@ async fn compare(options: &BenchOptions, others: &Others, scratch: &mut Scratch,
     let report = |side: &Side, kills| report::put_together(&single, validators, &side.measured, &plain_us, None, kills);
     let column = |side: &Side| Column::new(side.name, &side.title, &report(side, None), &side.measured);
     let in_memory = is_in_memory(setup.scratch.path()) || (running.is_some() && is_in_memory(&options.dir));
-    let comparison = Sides::new(setup.nodes, sides.iter().map(column).collect(), postgres, in_memory);
+    let comparison = Sides::new(setup.nodes, sides.iter().map(column).collect(), postgres, in_memory, steal_percent);
     Ok(Comparison { report: report(&sides[0], kills), comparison })
 }
 

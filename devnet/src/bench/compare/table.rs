@@ -20,6 +20,8 @@ pub(super) struct Sides {
     nodes: usize,
     /// Whether data lay where fsync does nothing.
     in_memory: bool,
+    /// The share of the wanted CPU time that a hypervisor gave to others.
+    steal_percent: u64,
     columns: Vec<Column>,
     /// The first column's attestations over those of the other program.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -99,10 +101,16 @@ impl Column {
 }
 
 impl Sides {
-    pub(super) fn new(nodes: usize, columns: Vec<Column>, postgres: Option<PostgresSetup>, in_memory: bool) -> Self {
+    pub(super) fn new(
+        nodes: usize,
+        columns: Vec<Column>,
+        postgres: Option<PostgresSetup>,
+        in_memory: bool,
+        steal_percent: u64,
+    ) -> Self {
         let against = columns.iter().find(|column| column.name == "against").and_then(|other| columns[0].over(other));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        Self { cores, nodes, in_memory, columns, against, postgres }
+        Self { cores, nodes, in_memory, steal_percent, columns, against, postgres }
     }
 }
 
@@ -135,7 +143,7 @@ impl Comparison {
     }
 
     fn notes(&self) -> Vec<String> {
-        let Sides { columns, against, postgres, in_memory, .. } = &self.comparison;
+        let Sides { columns, against, postgres, in_memory, steal_percent, .. } = &self.comparison;
         let mut notes = Vec::new();
         if let Some(PostgresSetup { version, connections, history_epochs }) = postgres {
             notes.push(format!(
@@ -158,6 +166,12 @@ impl Comparison {
         }
         if *in_memory {
             notes.push("The data lay in memory, where fsync is free: choose a disk with TMPDIR and --dir.".to_owned());
+        }
+        if *steal_percent > 0 {
+            notes.push(format!(
+                "The host gave {steal_percent} % of the CPU time to other machines (steal). That raises the servers' \
+                 figures, but not that of a plain signature."
+            ));
         }
         for Column { title, errors, first_error, .. } in columns.iter().filter(|column| column.errors > 0) {
             notes.push(format!(
