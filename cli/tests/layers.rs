@@ -14,22 +14,23 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
     ("rules", 0, &[]),
     ("net", 1, &["base"]),
     ("keys", 1, &["base", "rules"]),
+    ("keyholder", 2, &["base", "rules", "keys"]),
     ("storage", 1, &["base", "rules"]),
     ("raft", 2, &["base", "rules", "net", "storage"]),
     ("api", 3, &["base", "rules", "net", "keys", "raft"]),
-    ("node", 4, &["base", "rules", "net", "keys", "storage", "raft", "api"]),
+    ("node", 4, &["base", "rules", "net", "keys", "keyholder", "storage", "raft", "api"]),
     ("connect", 2, &["base", "rules", "net"]),
     ("devnet", 5, &["base", "rules", "net", "keys", "storage", "api", "node"]),
-    ("cli", 6, &["base", "rules", "net", "keys", "storage", "raft", "api", "node", "connect", "devnet"]),
+    ("cli", 6, &["base", "rules", "net", "keys", "keyholder", "storage", "raft", "api", "node", "connect", "devnet"]),
     // The oracle stands outside the cluster and reads only what it answers.
     ("chaos-tests", 6, &["base", "rules", "net", "keys"]),
 ];
 
 /// Heavy dependency and the crates that may name it, in tests too.
 const OWNERS: &[(&str, &[&str])] = &[
-    ("tokio-rustls", &["net"]),
+    ("tokio-rustls", &["net", "keyholder"]),
     // keys: the clients of key services have a TLS stack of their own. storage: Postgres.
-    ("rustls", &["net", "keys", "storage"]),
+    ("rustls", &["net", "keys", "keyholder", "storage"]),
     ("tokio-postgres", &["storage"]),
     ("tokio-postgres-rustls", &["storage"]),
     ("x509-parser", &["net"]),

@@ -1,0 +1,1 @@
+//! The keyholder: a program that holds the keys of one node and signs for it, in a sandboxed process or an enclave.
