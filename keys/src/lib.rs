@@ -43,6 +43,7 @@ pub mod keystore;
 pub mod loader;
 mod locked;
 pub mod memory;
+pub mod nsm_ioctl;
 mod random;
 pub mod remote;
 mod root_cache;

@@ -1,6 +1,6 @@
 //! BLS12-381 as Ethereum uses it: public keys in G1, signatures in G2.
 //!
-//! This is the only module that names blst, and the only one with unsafe code. blst's safe interface hashes the message for
+//! This is the only module that names blst. blst's safe interface hashes the message for
 //! every signature, which is half of the cost, although since Electra all attesters of a slot sign the same root.
 #![expect(unsafe_code, reason = "blst offers signing of an already hashed root only through its C interface")]
 

@@ -1,0 +1,278 @@
+//! Verifies the attestation document of a Nitro Enclave: a COSE_Sign1 over a CBOR map that holds its own certificates.
+
+use aws_lc_rs::signature::{ECDSA_P384_SHA384_FIXED, UnparsedPublicKey};
+use ciborium::Value;
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, UnixTime};
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use webpki::{EndEntityCert, KeyUsage, anchor_from_trusted_cert};
+
+/// The protected header `{1: -35}`: the algorithm is ES384.
+pub(crate) const ES384: [u8; 4] = [0xa1, 0x01, 0x38, 0x22];
+pub(crate) const DIGEST: &str = "SHA384";
+
+/// AWS limits the payload to 16 KiB; real documents have about 5.
+const DOCUMENT_BYTES_MAX: usize = 17 * 1024;
+const NESTING_MAX: usize = 8;
+const COSE_SIGN1_TAG: u64 = 18;
+/// How far the time of a document may be from the verifier's.
+const SKEW_MS_MAX: u64 = 5 * 60 * 1000;
+/// What a register holds if nothing was measured into it.
+const UNMEASURED: Pcr = [0; 48];
+
+/// A platform configuration register: a SHA-384 measurement.
+pub type Pcr = [u8; 48];
+
+/// Which enclaves are accepted. A debug enclave never is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Expected {
+    /// The root certificate, as DER.
+    pub root: Vec<u8>,
+    /// The accepted images; any, if empty.
+    pub pcr0: Vec<Pcr>,
+    /// The certificate that must have signed the image.
+    pub pcr8: Option<Pcr>,
+}
+
+/// What an attestation document says.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Document {
+    /// Names the instance and the enclave.
+    pub module_id: String,
+    /// When it was made, since 1970, by the hypervisor's clock.
+    pub timestamp_ms: u64,
+    /// The measurement of the image.
+    pub pcr0: Pcr,
+    /// The measurement of the certificate that signed the image; zeros if none did.
+    pub pcr8: Pcr,
+    /// The key that the enclave named; empty if none.
+    pub public_key: Vec<u8>,
+    /// The data that the enclave added; empty if none.
+    pub user_data: Vec<u8>,
+}
+
+/// Why a document is refused.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum AttestationError {
+    /// It cannot be read.
+    #[error("the attestation document is cut short or malformed; check that the address is that of a keyholder")]
+    Malformed,
+    /// The expected root cannot be read.
+    #[error("the root CA for attestation documents is no X.509 certificate; correct it, or leave it out for AWS's")]
+    BadRoot,
+    /// Its certificates do not lead to the root.
+    #[error(
+        "the certificates of the attestation document do not lead to the trusted root CA; check that the keyholder \
+         runs in a Nitro Enclave, and which root CA is set"
+    )]
+    ForeignChain,
+    /// Its signature does not fit its content.
+    #[error("the signature of the attestation document is wrong: it was altered; check what relays the connection")]
+    BadSignature,
+    /// One of its certificates is not valid now.
+    #[error(
+        "a certificate of the attestation document has expired or is not valid yet; ask for a new document, and \
+         check this machine's clock"
+    )]
+    ExpiredChain,
+    /// It answers another request.
+    #[error("the attestation document has another nonce: it is a replay; check what relays the connection")]
+    OtherNonce,
+    /// It was made this many seconds ago.
+    #[error(
+        "the attestation document is {0} s old, more than 5 minutes; ask for a new one, and check this machine's clock"
+    )]
+    TooOld(u64),
+    /// It is dated this many seconds ahead.
+    #[error("the attestation document is dated {0} s ahead, more than 5 minutes; check this machine's clock")]
+    FromTheFuture(u64),
+    /// The host can read the enclave's console, and nothing is measured.
+    #[error("the enclave runs in debug mode (PCR0 is all zeros); start it without --debug-mode and --attach-console")]
+    DebugEnclave,
+    /// The enclave runs this image, which is not expected.
+    #[error(
+        "the enclave's PCR0 is {}, which is not an accepted one; start the right image, or accept this PCR0 if you \
+         built it",
+        hex::encode(.0)
+    )]
+    WrongPcr0(Pcr),
+    /// The image has this signer, who is not expected.
+    #[error(
+        "the enclave's PCR8 is {}, which is not the accepted one; start an image signed with the right certificate",
+        hex::encode(.0)
+    )]
+    WrongPcr8(Pcr),
+    /// A signer is expected, and the image has none.
+    #[error("the enclave's image is not signed (PCR8 is all zeros); sign it, or expect no PCR8")]
+    Unsigned,
+}
+
+impl AttestationError {
+    /// Its label in metrics.
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::Malformed => "malformed_document",
+            Self::BadRoot | Self::ForeignChain | Self::BadSignature => "untrusted_document",
+            Self::ExpiredChain | Self::OtherNonce | Self::TooOld(_) | Self::FromTheFuture(_) => "old_document",
+            Self::DebugEnclave => "debug_enclave",
+            Self::WrongPcr0(_) | Self::WrongPcr8(_) | Self::Unsigned => "wrong_measurement",
+        }
+    }
+}
+
+/// The root certificate of AWS Nitro Enclaves, as DER.
+#[must_use]
+pub fn aws_root() -> Vec<u8> {
+    // A test checks the fingerprint, and an empty root would refuse every document.
+    CertificateDer::from_pem_slice(include_bytes!("aws-nitro-root-g1.pem")).map(|der| der.to_vec()).unwrap_or_default()
+}
+
+/// Accepts a document that is genuine, fresh and of an expected enclave. Without a nonce, any is accepted.
+pub fn verify(
+    signed: &[u8],
+    expected: &Expected,
+    nonce: Option<&[u8]>,
+    now_ms: u64,
+) -> Result<Document, AttestationError> {
+    let signed = Signed::parse(signed).ok_or(AttestationError::Malformed)?;
+    let document = signed.payload.document().ok_or(AttestationError::Malformed)?;
+    // A certificate may be only seconds older than the document, so a clock that lags a little must not refuse it.
+    signed.authenticate(&expected.root, now_ms.max(document.timestamp_ms))?;
+    if nonce.is_some_and(|nonce| signed.payload.nonce.as_ref().is_none_or(|given| given.as_slice() != nonce)) {
+        return Err(AttestationError::OtherNonce);
+    }
+    check_age(document.timestamp_ms, now_ms)?;
+    check_measurements(&document, expected)?;
+    Ok(document)
+}
+
+/// Reads a document and trusts it: only for one that an enclave got from its own device.
+pub fn read_unverified(signed: &[u8]) -> Result<Document, AttestationError> {
+    Signed::parse(signed).and_then(|signed| signed.payload.document()).ok_or(AttestationError::Malformed)
+}
+
+const fn check_age(made_ms: u64, now_ms: u64) -> Result<(), AttestationError> {
+    match made_ms.abs_diff(now_ms) {
+        0..=SKEW_MS_MAX => Ok(()),
+        skew if made_ms < now_ms => Err(AttestationError::TooOld(skew.div_ceil(1000))),
+        skew => Err(AttestationError::FromTheFuture(skew.div_ceil(1000))),
+    }
+}
+
+fn check_measurements(document: &Document, expected: &Expected) -> Result<(), AttestationError> {
+    if document.pcr0 == UNMEASURED {
+        return Err(AttestationError::DebugEnclave);
+    }
+    if !expected.pcr0.is_empty() && !expected.pcr0.contains(&document.pcr0) {
+        return Err(AttestationError::WrongPcr0(document.pcr0));
+    }
+    match expected.pcr8 {
+        Some(_) if document.pcr8 == UNMEASURED => Err(AttestationError::Unsigned),
+        Some(pcr8) if pcr8 != document.pcr8 => Err(AttestationError::WrongPcr8(document.pcr8)),
+        Some(_) | None => Ok(()),
+    }
+}
+
+/// What the device signs.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Payload {
+    pub(crate) module_id: String,
+    pub(crate) digest: String,
+    pub(crate) timestamp: u64,
+    pub(crate) pcrs: BTreeMap<u8, ByteBuf>,
+    pub(crate) certificate: ByteBuf,
+    /// From the root down.
+    pub(crate) cabundle: Vec<ByteBuf>,
+    pub(crate) public_key: Option<ByteBuf>,
+    pub(crate) user_data: Option<ByteBuf>,
+    pub(crate) nonce: Option<ByteBuf>,
+}
+
+impl Payload {
+    fn document(&self) -> Option<Document> {
+        let pcr = |index| Pcr::try_from(self.pcrs.get(&index)?.as_slice()).ok();
+        let bytes = |field: &Option<ByteBuf>| field.clone().unwrap_or_default().into_vec();
+        (self.digest == DIGEST).then_some(Document {
+            module_id: self.module_id.clone(),
+            timestamp_ms: self.timestamp,
+            pcr0: pcr(0)?,
+            pcr8: pcr(8)?,
+            public_key: bytes(&self.public_key),
+            user_data: bytes(&self.user_data),
+        })
+    }
+}
+
+/// A COSE_Sign1, taken apart.
+struct Signed {
+    payload: Payload,
+    /// The payload as it was signed.
+    encoded: Vec<u8>,
+    signature: Vec<u8>,
+}
+
+impl Signed {
+    fn parse(signed: &[u8]) -> Option<Self> {
+        if signed.len() > DOCUMENT_BYTES_MAX {
+            return None;
+        }
+        let mut value: Value = from_cbor(signed)?;
+        if let Value::Tag(COSE_SIGN1_TAG, inner) = value {
+            value = *inner;
+        }
+        let parts = <[Value; 4]>::try_from(value.into_array().ok()?).ok()?;
+        let [Value::Bytes(protected), Value::Map(_), Value::Bytes(encoded), Value::Bytes(signature)] = parts else {
+            return None;
+        };
+        (protected == ES384).then_some(Self { payload: from_cbor(&encoded)?, encoded, signature })
+    }
+
+    /// Checks the chain at a time, and the signature.
+    fn authenticate(&self, root: &[u8], at_ms: u64) -> Result<(), AttestationError> {
+        let root = CertificateDer::from(root);
+        let roots = [anchor_from_trusted_cert(&root).map_err(|_| AttestationError::BadRoot)?];
+        let chain: Vec<CertificateDer<'_>> = self.payload.cabundle.iter().map(|der| der.as_slice().into()).collect();
+        let signer = CertificateDer::from(self.payload.certificate.as_slice());
+        let signer = EndEntityCert::try_from(&signer).map_err(|_| AttestationError::Malformed)?;
+
+        // The subject public key info of P-384 ends with the uncompressed point.
+        let key_info = signer.subject_public_key_info();
+        let point = key_info.last_chunk::<97>().ok_or(AttestationError::Malformed)?;
+        UnparsedPublicKey::new(&ECDSA_P384_SHA384_FIXED, point)
+            .verify(&to_be_signed(&self.encoded), &self.signature)
+            .map_err(|_| AttestationError::BadSignature)?;
+
+        let algorithms = [webpki::aws_lc_rs::ECDSA_P384_SHA384];
+        let at = UnixTime::since_unix_epoch(Duration::from_millis(at_ms));
+        // AWS's certificates name no extended key usage, and then any is allowed.
+        match signer.verify_for_usage(&algorithms, &roots, &chain, at, KeyUsage::client_auth(), None, None) {
+            Ok(_) => Ok(()),
+            Err(webpki::Error::CertExpired { .. } | webpki::Error::CertNotValidYet { .. }) => {
+                Err(AttestationError::ExpiredChain)
+            }
+            Err(_) => Err(AttestationError::ForeignChain),
+        }
+    }
+}
+
+//= RFC 9052 section 4.4: the Sig_structure of a COSE_Sign1, without external data.
+pub(crate) fn to_be_signed(payload: &[u8]) -> Vec<u8> {
+    to_cbor(&Value::Array(vec!["Signature1".into(), ES384[..].into(), Value::Bytes(Vec::new()), payload.into()]))
+}
+
+/// Reads one value that fills all of the bytes.
+pub(crate) fn from_cbor<T: DeserializeOwned>(mut bytes: &[u8]) -> Option<T> {
+    let value = ciborium::de::from_reader_with_recursion_limit(&mut bytes, NESTING_MAX).ok()?;
+    bytes.is_empty().then_some(value)
+}
+
+pub(crate) fn to_cbor(value: &impl Serialize) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    // Plain data always fits into a vector; and no reader accepts an empty message.
+    ciborium::into_writer(value, &mut bytes).map(|()| bytes).unwrap_or_default()
+}
