@@ -3,9 +3,11 @@
 pub mod attestation;
 #[cfg(test)]
 mod attestation_tests;
+pub mod enclave;
 pub mod envelope;
 #[cfg(test)]
 mod envelope_tests;
+pub mod image;
 pub mod nsm;
 pub mod sandbox;
 #[doc(hidden)]

@@ -1,0 +1,120 @@
+//! What the first process of an enclave does before it serves: mounts, modules, randomness, the heartbeat.
+
+use crate::image::MODULES;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
+use rustix::io::Errno;
+use rustix::mount::{MountFlags, mount};
+use socket2::{Domain, SockAddr, Socket, Type};
+use std::ffi::CString;
+use std::fs::{self, File};
+use std::io::{Read as _, Write as _};
+use std::path::Path;
+use std::time::Duration;
+use zeroize::Zeroizing;
+
+const PARENT_CID: u32 = 3;
+const HEARTBEAT_PORT: u32 = 9000;
+const HEARTBEAT: u8 = 0xb7;
+const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The name under which the NSM's driver offers randomness.
+const NSM_GENERATOR: &str = "nsm-hwrng";
+const CURRENT_GENERATOR: &str = "sys/class/misc/hw_random/rng_current";
+
+/// Mounts the kernel's file systems, loads the image's modules and seeds the kernel's randomness.
+pub fn boot() -> Result<()> {
+    for (kind, at) in [("devtmpfs", "/dev"), ("proc", "/proc"), ("sysfs", "/sys")] {
+        mount(kind, at, kind, MountFlags::NOSUID | MountFlags::NOEXEC, None)
+            .with_context(|| format!("cannot mount {at}; the kernel needs {kind}"))?;
+    }
+    load_modules()?;
+    seed(Path::new("/"), cpu_has_generator())
+}
+
+/// Tells the parent that the enclave has started. Without this, nitro-cli ends it.
+pub fn send_heartbeat() -> Result<()> {
+    let mut parent = Socket::new(Domain::VSOCK, Type::STREAM, None)?;
+    parent.set_read_timeout(Some(HEARTBEAT_TIMEOUT))?;
+    parent.connect(&SockAddr::vsock(PARENT_CID, HEARTBEAT_PORT))?;
+    parent.write_all(&[HEARTBEAT])?;
+    Ok(parent.read_exact(&mut [0])?)
+}
+
+fn load_modules() -> Result<()> {
+    let command_line = fs::read_to_string("/proc/cmdline")?;
+    let directory = Path::new("/").join(MODULES);
+    let mut paths = fs::read_dir(directory)?.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
+    paths.sort();
+    for path in paths {
+        let stem = path.file_stem().unwrap_or_default().to_string_lossy();
+        let name = stem.split_once('-').map_or(&*stem, |(_, name)| name);
+        let options = CString::new(options_of(name, &command_line))?;
+        match rustix::system::finit_module(File::open(&path)?, &options, 0) {
+            Ok(()) | Err(Errno::EXIST) => {}
+            Err(error) => bail!("cannot load {name}: {error}; name this kernel's modules, each after those it needs"),
+        }
+    }
+    Ok(())
+}
+
+/// The kernel hands no module its part of the command line, where the hypervisor names the devices.
+fn options_of(module: &str, command_line: &str) -> String {
+    let options = command_line.split_whitespace().filter_map(|word| word.strip_prefix(module)?.strip_prefix('.'));
+    options.collect::<Vec<_>>().join(" ")
+}
+
+/// The command line has the kernel seed itself from such a generator.
+fn cpu_has_generator() -> bool {
+    #[cfg(target_arch = "x86_64")]
+    return std::arch::is_x86_feature_detected!("rdrand");
+    #[cfg(target_arch = "aarch64")]
+    return std::arch::is_aarch64_feature_detected!("rand");
+    #[cfg(not(any(target_arch = "x86_64", target_arch = "aarch64")))]
+    false
+}
+
+/// Adds the NSM's randomness to the kernel's. Without it and the CPU's, only timings are left, which the parent can sway.
+fn seed(root: &Path, cpu_has_generator: bool) -> Result<()> {
+    if fs::read_to_string(root.join(CURRENT_GENERATOR)).is_ok_and(|name| name.trim() == NSM_GENERATOR) {
+        let mut bytes = Zeroizing::new([0; 64]);
+        let read = File::open(root.join("dev/hwrng")).and_then(|mut device| device.read_exact(&mut *bytes));
+        read.context("the Nitro Secure Module gives no randomness")?;
+        fs::write(root.join("dev/urandom"), bytes.as_slice())?;
+    } else if !cpu_has_generator {
+        bail!("neither the CPU nor a Nitro Secure Module gives randomness: add the kernel's nsm.ko to the image");
+    }
+    // Waits until the kernel is seeded, so before the parent can send anything.
+    aws_lc_rs::rand::fill(&mut [0]).context("the kernel gives no randomness")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_module_gets_only_its_own_options() {
+        let line = "pci=off virtio_mmio.device=4K@0xd0000000:5 virtio_mmio2.a=1 virtio_mmio.device=4K@0xd0001000:6\n";
+        assert_eq!(options_of("virtio_mmio", line), "device=4K@0xd0000000:5 device=4K@0xd0001000:6");
+        assert_eq!(options_of("nsm", line), "");
+    }
+
+    #[test]
+    fn randomness_comes_from_the_nsm_or_the_cpu() {
+        let root = tempfile::tempdir().unwrap();
+        let root = root.path();
+        for (file, content) in [(CURRENT_GENERATOR, &b"virtio_rng.0\n"[..]), ("dev/hwrng", &[7; 64])] {
+            fs::create_dir_all(root.join(file).parent().unwrap()).unwrap();
+            fs::write(root.join(file), content).unwrap();
+        }
+        assert!(seed(root, false).unwrap_err().to_string().starts_with("neither the CPU nor"));
+        seed(root, true).unwrap();
+        assert!(!root.join("dev/urandom").exists());
+
+        fs::write(root.join(CURRENT_GENERATOR), "nsm-hwrng\n").unwrap();
+        seed(root, false).unwrap();
+        assert_eq!(fs::read(root.join("dev/urandom")).unwrap(), [7; 64]);
+        fs::write(root.join("dev/hwrng"), []).unwrap();
+        assert!(seed(root, true).unwrap_err().to_string().contains("gives no randomness"));
+    }
+}

@@ -1,0 +1,117 @@
+//! The Enclave Image File, version 4: a header with a table of sections, then the sections. Numbers are big-endian.
+
+use super::parts::Architecture;
+use super::signature::Signer;
+use crate::attestation::Pcr;
+use aws_lc_rs::digest::{Context, SHA384};
+use consigner_base::error::Result;
+use serde_json::json;
+
+const MAGIC: &[u8] = b".eif";
+const VERSION: u16 = 4;
+/// The format has a place for these two, and nitro-cli ignores them.
+const DEFAULT_MEMORY_BYTES: u64 = 512 << 20;
+const DEFAULT_CPUS: u64 = 2;
+const TABLE_ROWS: usize = 32;
+const HEADER_BYTES: usize = 548;
+
+#[derive(Clone, Copy)]
+enum Section {
+    Kernel = 1,
+    CommandLine = 2,
+    Ramdisk = 3,
+    Signature = 4,
+    Metadata = 5,
+}
+
+/// What the Nitro Secure Module reports of an enclave that runs the image.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Measurements {
+    /// Kernel, command line and all ramdisks.
+    pub pcr0: Pcr,
+    /// Kernel, command line and the first ramdisk.
+    pub pcr1: Pcr,
+    /// The second ramdisk.
+    pub pcr2: Pcr,
+    /// The signer's certificate.
+    pub pcr8: Option<Pcr>,
+}
+
+pub(super) fn write(
+    architecture: Architecture,
+    kernel: &[u8],
+    command_line: &str,
+    [first, second]: &[Vec<u8>; 2],
+    signer: Option<&Signer>,
+) -> Result<(Vec<u8>, Measurements)> {
+    let command_line = command_line.as_bytes();
+    let measurements = Measurements {
+        pcr0: measure(&[kernel, command_line, first, second]),
+        pcr1: measure(&[kernel, command_line, first]),
+        pcr2: measure(&[second]),
+        pcr8: signer.map(|signer| measure(&[signer.certificate()])),
+    };
+    let metadata = metadata();
+    let signature = signer.map(|signer| signer.sign(&measurements.pcr0)).transpose()?;
+    let mut sections = vec![
+        (Section::Kernel, kernel),
+        (Section::CommandLine, command_line),
+        (Section::Metadata, metadata.as_bytes()),
+        (Section::Ramdisk, first),
+        (Section::Ramdisk, second),
+    ];
+    sections.extend(signature.as_deref().map(|signature| (Section::Signature, signature)));
+
+    let mut body = Vec::new();
+    let mut offsets = [0; TABLE_ROWS];
+    let mut sizes = [0; TABLE_ROWS];
+    for (row, (kind, data)) in sections.iter().enumerate() {
+        offsets[row] = (HEADER_BYTES + body.len()) as u64;
+        sizes[row] = data.len() as u64;
+        body.extend([&(*kind as u16).to_be_bytes()[..], &[0; 2], &sizes[row].to_be_bytes()].concat());
+        body.extend_from_slice(data);
+    }
+    let flags = u16::from(architecture == Architecture::Aarch64);
+    let mut header = MAGIC.to_vec();
+    header.extend([VERSION, flags].map(u16::to_be_bytes).as_flattened());
+    header.extend([DEFAULT_MEMORY_BYTES, DEFAULT_CPUS].map(u64::to_be_bytes).as_flattened());
+    header.extend([0, u16::try_from(sections.len())?].map(u16::to_be_bytes).as_flattened());
+    header.extend(offsets.into_iter().chain(sizes).flat_map(u64::to_be_bytes));
+    header.extend([0; 4]);
+    let mut checksum = crc32fast::Hasher::new();
+    checksum.update(&header);
+    checksum.update(&body);
+    Ok(([&header[..], &checksum.finalize().to_be_bytes(), &body].concat(), measurements))
+}
+
+/// A register of zeros, extended by the digest of the parts.
+fn measure(parts: &[&[u8]]) -> Pcr {
+    let digest = |parts: &[&[u8]]| {
+        let mut context = Context::new(&SHA384);
+        parts.iter().for_each(|part| context.update(part));
+        let mut digest = [0; 48];
+        digest.copy_from_slice(context.finish().as_ref());
+        digest
+    };
+    digest(&[&[0; 48], &digest(parts)])
+}
+
+/// Required, but not measured. It says nothing of the time or the machine of the build.
+fn metadata() -> String {
+    let version = env!("CARGO_PKG_VERSION");
+    let build = json!({
+        "BuildTime": "1970-01-01T00:00:00Z",
+        "BuildTool": "consigner",
+        "BuildToolVersion": version,
+        "OperatingSystem": "Linux",
+        "KernelVersion": "unknown",
+    });
+    json!({
+        "ImageName": "consigner-keyholder",
+        "ImageVersion": version,
+        "BuildMetadata": build,
+        "DockerInfo": {},
+        "CustomMetadata": {},
+    })
+    .to_string()
+}

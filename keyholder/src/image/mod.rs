@@ -1,0 +1,79 @@
+//! Makes the image of an enclave (EIF). The same parts give the same measurements, and unsigned the same bytes.
+
+mod eif;
+mod parts;
+mod ramdisk;
+mod signature;
+
+pub use eif::Measurements;
+pub use parts::Part;
+pub use ramdisk::Ramdisk;
+pub use signature::Signer;
+
+use consigner_base::bail;
+use consigner_base::error::Result;
+use parts::Architecture;
+
+/// Where the first process finds its settings.
+pub(crate) const SETTINGS: &str = "keyholder.json";
+/// Where it finds the kernel modules, each as `NUMBER-NAME.ko`, numbered in the order of loading.
+pub(crate) const MODULES: &str = "modules";
+/// The numbers have three digits.
+const MODULES_MAX: usize = 1000;
+
+/// The roots of Amazon Trust Services, which sign the certificates of KMS. A system's store would differ between builds.
+pub const AMAZON_ROOTS: &str = include_str!("amazon-roots.pem");
+
+/// What an image is made of.
+pub struct Contents {
+    /// The first process, `consigner-enclave`.
+    pub program: Part,
+    /// A `bzImage` for x86_64, an `Image` for aarch64.
+    pub kernel: Part,
+    /// In the order of loading.
+    pub modules: Vec<Part>,
+    /// The content of `/keyholder.json`.
+    pub settings: Vec<u8>,
+}
+
+impl Contents {
+    /// The image and its measurements. PCR1 covers kernel and modules, PCR2 program and settings.
+    pub fn pack(&self, signer: Option<&Signer>) -> Result<(Vec<u8>, Measurements)> {
+        let architecture = self.program.program_architecture()?;
+        self.kernel.check_kernel(architecture)?;
+        if self.modules.len() > MODULES_MAX {
+            bail!(
+                "{} modules are more than the {MODULES_MAX} that fit: name those for NSM and vsock",
+                self.modules.len()
+            );
+        }
+        let mut system = Ramdisk::default();
+        for directory in ["dev", "proc", "sys", MODULES] {
+            system.directory(directory);
+        }
+        // Both are opened before the first process can mount anything.
+        system.device("dev/console", 5, 1);
+        system.device("dev/null", 1, 3);
+        for (index, module) in self.modules.iter().enumerate() {
+            let name = module.module_name(architecture)?;
+            system.file(&format!("{MODULES}/{index:03}-{name}.ko"), 0o400, &module.bytes)?;
+        }
+        let mut keyholder = Ramdisk::default();
+        keyholder.file("init", 0o500, &self.program.bytes)?;
+        keyholder.file(SETTINGS, 0o400, &self.settings)?;
+        let ramdisks = [system.finish(), keyholder.finish()];
+        eif::write(architecture, &self.kernel.bytes, &command_line(architecture), &ramdisks, signer)
+    }
+}
+
+/// The kernel panics when the first process ends. Five seconds let the console of a debug enclave show why.
+fn command_line(architecture: Architecture) -> String {
+    let devices = match architecture {
+        Architecture::X86_64 => "i8042.noaux i8042.nomux i8042.nopnp i8042.dumbkbd",
+        Architecture::Aarch64 => "root=/dev/ram0",
+    };
+    format!("reboot=k panic=5 pci=off console=ttyS0 random.trust_cpu=on random.trust_bootloader=off {devices}")
+}
+
+#[cfg(test)]
+mod tests;

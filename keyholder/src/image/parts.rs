@@ -1,0 +1,117 @@
+//! The files that go into an image, checked for mistakes that an enclave would show only by not starting.
+
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+const BYTES_MAX: u64 = 1 << 30;
+/// 64 bits, little-endian.
+const ELF_MAGIC: &[u8] = b"\x7fELF\x02\x01";
+const ELF_RELOCATABLE: u16 = 1;
+const SEGMENT_INTERPRETER: u32 = 3;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Architecture {
+    X86_64,
+    Aarch64,
+}
+
+impl fmt::Display for Architecture {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Self::X86_64 => "x86_64",
+            Self::Aarch64 => "aarch64",
+        })
+    }
+}
+
+/// A program, kernel or module.
+pub struct Part {
+    /// Names it in errors. Of a module, the file name goes into the image.
+    pub path: PathBuf,
+    /// Its content.
+    pub bytes: Vec<u8>,
+}
+
+impl Part {
+    /// Reads a file of at most 1 GiB.
+    pub fn read(path: &Path) -> Result<Self> {
+        let bytes = consigner_base::file::read(path, BYTES_MAX);
+        let mut bytes = bytes.with_context(|| format!("cannot read {}", path.display()))?;
+        Ok(Self { path: path.to_owned(), bytes: std::mem::take(&mut bytes) })
+    }
+
+    /// Fails unless this is a program that runs without libraries.
+    pub fn check_static(&self) -> Result<()> {
+        self.program_architecture()?;
+        let path = self.path.display();
+        let segments = self.segment_types().with_context(|| format!("{path} is cut short: build or copy it again"))?;
+        if segments.contains(&SEGMENT_INTERPRETER) {
+            bail!("{path} is linked dynamically, and an enclave has no libraries: build it with deploy/enclave/build");
+        }
+        Ok(())
+    }
+
+    pub(super) fn program_architecture(&self) -> Result<Architecture> {
+        match self.elf() {
+            Some((kind, architecture)) if kind != ELF_RELOCATABLE => Ok(architecture),
+            _ => bail!(
+                "{} is no Linux program for x86_64 or aarch64: name the consigner-enclave of deploy/enclave/build",
+                self.path.display()
+            ),
+        }
+    }
+
+    pub(super) fn check_kernel(&self, architecture: Architecture) -> Result<()> {
+        let (at, magic, form) = match architecture {
+            Architecture::X86_64 => (0x202, b"HdrS", "a bzImage"),
+            Architecture::Aarch64 => (0x38, b"ARM\x64", "an uncompressed Image"),
+        };
+        if self.field(at) != Some(*magic) {
+            bail!("{} is no kernel for a program for {architecture}: name {form}", self.path.display());
+        }
+        Ok(())
+    }
+
+    /// The name by which the kernel's command line addresses this module.
+    pub(super) fn module_name(&self, architecture: Architecture) -> Result<String> {
+        let path = self.path.display();
+        if self.elf() != Some((ELF_RELOCATABLE, architecture)) {
+            bail!("{path} is no kernel module for {architecture}: name a .ko file, and unpack a compressed one first");
+        }
+        let name = self.path.file_stem().unwrap_or_default().to_string_lossy().replace('-', "_");
+        if !name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_') {
+            bail!("{path} is not named like a kernel module: give it its own name, such as nsm.ko");
+        }
+        Ok(name)
+    }
+
+    fn field<const N: usize>(&self, at: usize) -> Option<[u8; N]> {
+        self.bytes.get(at..)?.first_chunk().copied()
+    }
+
+    /// The type and the machine of an ELF file.
+    fn elf(&self) -> Option<(u16, Architecture)> {
+        let architecture = match u16::from_le_bytes(self.field(18)?) {
+            62 => Architecture::X86_64,
+            183 => Architecture::Aarch64,
+            _ => return None,
+        };
+        self.bytes.starts_with(ELF_MAGIC).then_some((u16::from_le_bytes(self.field(16)?), architecture))
+    }
+
+    /// `None` if a segment is not within the file.
+    fn segment_types(&self) -> Option<Vec<u32>> {
+        let offset = |at| usize::try_from(u64::from_le_bytes(self.field(at)?)).ok();
+        let table = offset(32)?;
+        let size = usize::from(u16::from_le_bytes(self.field(54)?));
+        let count = usize::from(u16::from_le_bytes(self.field(56)?));
+        let segment = |index: usize| {
+            let at = table.checked_add(index * size)?;
+            let kind = u32::from_le_bytes(self.field(at)?);
+            (offset(at + 8)?.checked_add(offset(at + 32)?)? <= self.bytes.len()).then_some(kind)
+        };
+        (0..count).map(segment).collect()
+    }
+}

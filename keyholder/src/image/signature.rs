@@ -1,0 +1,81 @@
+//! The signature of an image: its PCR0 in a COSE message, with the signer's certificate.
+
+use crate::attestation::{ES384, Pcr, to_be_signed, to_cbor};
+use aws_lc_rs::rand::SystemRandom;
+use aws_lc_rs::signature::{ECDSA_P384_SHA384_FIXED_SIGNING, EcdsaKeyPair, KeyPair as _};
+use base64::Engine as _;
+use ciborium::Value;
+use consigner_base::error::{Context as _, Result};
+use consigner_base::{bail, pem};
+use serde::Serialize;
+use std::path::Path;
+use zeroize::Zeroizing;
+
+/// The format's limit.
+const SECTION_BYTES_MAX: usize = 32_768;
+
+/// The format has its bytes as arrays of numbers, here and in [`Signed`].
+#[derive(Serialize)]
+struct Register<'a> {
+    register_index: u8,
+    register_value: &'a [u8],
+}
+
+#[derive(Serialize)]
+struct Signed {
+    signing_certificate: Vec<u8>,
+    signature: Vec<u8>,
+}
+
+/// An operator's certificate and its P-384 key.
+pub struct Signer {
+    certificate: Vec<u8>,
+    key: EcdsaKeyPair,
+}
+
+impl Signer {
+    /// Reads two PEM files, or one twice. Of a chain, the first certificate counts.
+    pub fn read(certificate_path: &Path, key_path: &Path) -> Result<Self> {
+        let certificate = pem::certificates(certificate_path)?.first().context("no certificate")?.to_vec();
+        let key = Zeroizing::new(pem::private_key(key_path)?);
+        let key_path = key_path.display();
+        let Ok(key) = EcdsaKeyPair::from_private_key_der(&ECDSA_P384_SHA384_FIXED_SIGNING, key.secret_der()) else {
+            bail!("{key_path} is no P-384 key: make one with `openssl ecparam -name secp384r1 -genkey`");
+        };
+        // webpki would refuse the certificates of version 1 that `openssl x509 -req` makes.
+        let public = key.public_key().as_ref();
+        if !certificate.windows(public.len()).any(|window| window == public) {
+            bail!("{} is not the certificate of {key_path}: name a pair", certificate_path.display());
+        }
+        Ok(Self { certificate, key })
+    }
+
+    /// The certificate as DER.
+    #[must_use]
+    pub fn certificate(&self) -> &[u8] {
+        &self.certificate
+    }
+
+    /// The content of the signature section.
+    pub(super) fn sign(&self, pcr0: &Pcr) -> Result<Vec<u8>> {
+        let payload = to_cbor(&Register { register_index: 0, register_value: pcr0 });
+        let signature = self.key.sign(&SystemRandom::new(), &to_be_signed(&payload))?;
+        let message = vec![ES384[..].into(), Value::Map(Vec::new()), Value::Bytes(payload), signature.as_ref().into()];
+        let signed = Signed { signing_certificate: self.pem(), signature: to_cbor(&Value::Array(message)) };
+        let section = to_cbor(&vec![signed]);
+        if section.len() > SECTION_BYTES_MAX {
+            bail!(
+                "a signing certificate of {} bytes does not fit into an image: use a smaller one",
+                self.certificate.len()
+            );
+        }
+        Ok(section)
+    }
+
+    /// Written anew: the operator's file may hold the private key as well.
+    fn pem(&self) -> Vec<u8> {
+        let line = |bytes| base64::engine::general_purpose::STANDARD.encode(bytes) + "\n";
+        let lines: String = self.certificate.chunks(48).map(line).collect();
+        format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n").into_bytes()
+    }
+}
