@@ -3,9 +3,10 @@
 //! A permit comes from a committed verdict or an unslashable request. There is no way to build one from a local request
 //! for a block, an attestation or an exit.
 
+use crate::message::Signable;
 pub use crate::message::{Unslashable, UnslashableType};
 use crate::primitives::{PublicKey, Root};
-use crate::slashing::{Ruling, Verdict};
+use crate::slashing::{History, Ruling, Verdict, Violation};
 
 /// Permission to make one signature, with the key and root that were checked.
 #[derive(Debug)]
@@ -13,6 +14,8 @@ use crate::slashing::{Ruling, Verdict};
 pub struct SignPermit {
     public_key: PublicKey,
     signing_root: Root,
+    is_agreed: bool,
+    signable: Option<Signable>,
     log_index: Option<u64>,
 }
 
@@ -24,16 +27,50 @@ impl SignPermit {
     #[must_use]
     pub fn from_verdict(verdict: &Verdict) -> Option<Self> {
         match verdict.ruling {
-            Ruling::Safe | Ruling::Repeat => {
-                Some(Self { public_key: verdict.public_key, signing_root: verdict.signing_root, log_index: None })
-            }
+            Ruling::Safe | Ruling::Repeat => Some(Self::new(verdict.public_key, verdict.signing_root, true)),
             Ruling::Refused(_) | Ruling::Stale { .. } | Ruling::UnknownKey | Ruling::AwaitingFloor => None,
         }
     }
 
     /// Mints a permit for an unslashable message.
     pub fn unslashable(request: Unslashable) -> Self {
-        Self { public_key: request.public_key, signing_root: request.signing_root, log_index: None }
+        Self::new(request.public_key, request.signing_root, false)
+    }
+
+    /// Mints a permit in the keyholder, which goes by its own `history` of the key, and records the message there.
+    /// `clippy.toml` forbids this call elsewhere.
+    pub fn from_watermarks(
+        public_key: PublicKey,
+        signable: &Signable,
+        history: &mut History,
+    ) -> Result<Self, Violation> {
+        let signing_root = signable.signing_root();
+        match signable.object.duty().map(|duty| history.judge(&duty, &signing_root, None)) {
+            Some(Ruling::Refused(violation)) => Err(violation),
+            Some(_) | None => Ok(Self::new(public_key, signing_root, false)),
+        }
+    }
+
+    const fn new(public_key: PublicKey, signing_root: Root, is_agreed: bool) -> Self {
+        Self { public_key, signing_root, is_agreed, signable: None, log_index: None }
+    }
+
+    /// Attaches what the signing root is made of. A keyholder signs nothing without it, and checks it.
+    pub const fn made_of(mut self, signable: Signable) -> Self {
+        self.signable = Some(signable);
+        self
+    }
+
+    /// See [`Self::made_of`].
+    #[must_use]
+    pub const fn signable(&self) -> Option<&Signable> {
+        self.signable.as_ref()
+    }
+
+    /// Whether it comes from a committed verdict.
+    #[must_use]
+    pub const fn is_agreed(&self) -> bool {
+        self.is_agreed
     }
 
     /// Attaches the log index of the verdict's entry. Informational only.

@@ -426,6 +426,7 @@ pub fn request(path: SignPath, signing_type: SigningType, root: u8) -> SignReque
         public_key: KEY,
         signing_type,
         signing_root: Root([root; 32]),
+        signable: consigner_rules::Signable { object: [root; 32].into(), domain: Root([0; 32]) },
         genesis_validators_root: Some(GENESIS),
         path,
         particulars: Particulars::default(),

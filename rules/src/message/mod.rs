@@ -20,6 +20,7 @@ mod particulars;
 mod reader;
 mod request;
 mod schema;
+mod signable;
 mod types;
 mod versioned;
 
@@ -30,4 +31,5 @@ pub use batch::SignBatch;
 pub use error::ParseError;
 pub use particulars::{Moment, Particulars};
 pub use request::{SignRequest, Unslashable};
+pub use signable::{Signable, SignedObject};
 pub use types::{Priority, SignPath, SigningType, UnslashableType};

@@ -3,15 +3,14 @@
 use super::cursor::Cursor;
 use super::domain::{DomainType, ForkInfo, domain};
 use super::error::ParseError;
-use super::merkle::Chunk;
 use super::particulars::{Moment, Particulars};
+use super::signable::{Signable, SignedObject};
 use crate::network::{Network, Version};
 use crate::primitives::{Address, Epoch, Root, Slot};
 
 /// A parsed message.
 pub(super) struct Message {
-    pub(super) object_root: Chunk,
-    pub(super) domain: Chunk,
+    pub(super) signable: Signable,
     /// The version from `fork_info` that the signing root depends on.
     pub(super) fork_version: Option<Version>,
     pub(super) genesis_validators_root: Option<Root>,
@@ -21,7 +20,7 @@ pub(super) struct Message {
 impl Message {
     /// A message of a slot, under the fork version that the body's `fork_info` gives for it.
     pub(super) fn at_slot(
-        object_root: Chunk,
+        object: impl Into<SignedObject>,
         kind: DomainType,
         slot: Slot,
         body: &Cursor<'_, '_>,
@@ -29,14 +28,19 @@ impl Message {
     ) -> Result<Self, ParseError> {
         let fork_info = ForkInfo::read(body)?;
         let version = fork_info.version_at(network.epoch_at_slot(slot));
-        Ok(Self::on_chain(object_root, kind, version, &fork_info).for_slot(slot))
+        Ok(Self::on_chain(object, kind, version, &fork_info).for_slot(slot))
     }
 
     /// A message on the chain of `fork_info`, under a given fork version.
-    pub(super) fn on_chain(object_root: Chunk, kind: DomainType, version: Version, fork_info: &ForkInfo) -> Self {
+    pub(super) fn on_chain(
+        object: impl Into<SignedObject>,
+        kind: DomainType,
+        version: Version,
+        fork_info: &ForkInfo,
+    ) -> Self {
+        let domain = Root(domain(kind, version, &fork_info.genesis_validators_root));
         Self {
-            object_root,
-            domain: domain(kind, version, &fork_info.genesis_validators_root),
+            signable: Signable { object: object.into(), domain },
             fork_version: Some(version),
             genesis_validators_root: Some(fork_info.genesis_validators_root),
             particulars: Particulars::default(),
@@ -44,10 +48,14 @@ impl Message {
     }
 
     /// A message that is valid before genesis: its domain has a zero genesis validators root.
-    pub(super) fn without_chain(object_root: Chunk, kind: DomainType, genesis_fork_version: Version) -> Self {
+    pub(super) fn without_chain(
+        object: impl Into<SignedObject>,
+        kind: DomainType,
+        genesis_fork_version: Version,
+    ) -> Self {
+        let domain = Root(domain(kind, genesis_fork_version, &Root([0; 32])));
         Self {
-            object_root,
-            domain: domain(kind, genesis_fork_version, &Root([0; 32])),
+            signable: Signable { object: object.into(), domain },
             fork_version: None,
             genesis_validators_root: None,
             particulars: Particulars::default(),

@@ -9,6 +9,7 @@ use super::error::ParseError;
 use super::json::Json;
 use super::particulars::Particulars;
 use super::reader::Message;
+use super::signable::Signable;
 use super::types::{SignPath, SigningType, UnslashableType};
 use crate::network::Network;
 use crate::primitives::{PublicKey, Root};
@@ -25,6 +26,8 @@ pub struct SignRequest {
     pub signing_type: SigningType,
     /// Computed from the payload, equal to the client's if it sent one.
     pub signing_root: Root,
+    /// What the signing root is made of.
+    pub signable: Signable,
     /// The chain that the request claims, where its type has one; compared with the cluster's before anything is signed.
     pub genesis_validators_root: Option<Root>,
     /// Which path the request takes.
@@ -55,7 +58,7 @@ impl SignRequest {
         let signing_type = signing_type(&body.field("type")?)?;
         let (message, path) =
             signing_type.read(body, network).map_err(|error| unknown_fork(body, network).unwrap_or(error))?;
-        let signing_root = domain::signing_root(&message.object_root, &message.domain);
+        let signing_root = message.signable.signing_root();
         let is_confirmed = compare_with_claim(body, signing_root);
         // An unknown fork may have changed any container; only a matching root from the client shows otherwise.
         if is_confirmed != Ok(true)
@@ -64,8 +67,8 @@ impl SignRequest {
             domain::check_known(version, chain, network)?;
         }
         is_confirmed?;
-        let Message { genesis_validators_root, particulars, .. } = message;
-        Ok(Self { public_key, signing_type, signing_root, genesis_validators_root, path, particulars })
+        let Message { signable, genesis_validators_root, particulars, .. } = message;
+        Ok(Self { public_key, signing_type, signing_root, signable, genesis_validators_root, path, particulars })
     }
 
     /// The request as an [`Unslashable`], if its type is one.

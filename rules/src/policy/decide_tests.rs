@@ -268,6 +268,7 @@ fn request(signing_type: SigningType, particulars: Particulars) -> SignRequest {
         public_key: A,
         signing_type,
         signing_root: Root([0; 32]),
+        signable: crate::Signable { object: [0; 32].into(), domain: Root([0; 32]) },
         genesis_validators_root: None,
         path: SignPath::Local(UnslashableType::ValidatorRegistration),
         particulars,

@@ -8,37 +8,36 @@ use crate::message::containers::{
 };
 use crate::message::containers::{UINT64, VOLUNTARY_EXIT};
 use crate::message::cursor::Cursor;
-use crate::message::domain::DomainType;
 use crate::message::error::ParseError;
 use crate::message::reader::Message;
 use crate::message::schema::{Field, Schema};
+use crate::message::signable::{DOMAIN_BEACON_PROPOSER, SignedObject};
 use crate::network::{Fork, Network};
+use crate::primitives::Root;
 use crate::slashing::AgreedDuty;
-
-const DOMAIN_BEACON_PROPOSER: DomainType = DomainType([0x00, 0, 0, 0]);
 
 /// Reads `BLOCK`, which is always a phase 0 block.
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<(Message, AgreedDuty), ParseError> {
-    message(body, &body.field("block")?, &PHASE0_BLOCK, network)
+    message(body, &body.field("block")?, Some(&PHASE0_BODY), network)
 }
 
 /// Reads `BLOCK_V2`, which carries its version.
 pub(super) fn read_v2(body: &Cursor<'_, '_>, network: &Network) -> Result<(Message, AgreedDuty), ParseError> {
     let payload = body.field("beacon_block")?;
     let full = match version(&payload.field("version")?)? {
-        Fork::Phase0 => Some(&PHASE0_BLOCK),
-        Fork::Altair => Some(&ALTAIR_BLOCK),
+        Fork::Phase0 => Some(&PHASE0_BODY),
+        Fork::Altair => Some(&ALTAIR_BODY),
         Fork::Bellatrix | Fork::Capella | Fork::Deneb | Fork::Electra | Fork::Fulu | Fork::Gloas | Fork::Heze => None,
     };
     let header = payload.optional("block_header")?;
-    let Some(schema) = full else {
-        return message(body, &payload.field("block_header")?, &BEACON_BLOCK_HEADER, network);
-    };
+    if full.is_none() {
+        return message(body, &payload.field("block_header")?, None, network);
+    }
     match (header, payload.optional("block")?) {
         // Ambiguous: the sender may have checked either of the two.
         (Some(header), Some(_)) => Err(header.error("given together with \"block\"; give one of them")),
-        (Some(header), None) => message(body, &header, &BEACON_BLOCK_HEADER, network),
-        (None, _) => message(body, &payload.field("block")?, schema, network),
+        (Some(header), None) => message(body, &header, None, network),
+        (None, _) => message(body, &payload.field("block")?, full, network),
     }
 }
 
@@ -49,15 +48,25 @@ fn version(at: &Cursor<'_, '_>) -> Result<Fork, ParseError> {
     known().find(|fork| fork.name() == name).ok_or_else(|| at.unknown("version", name, known().map(Fork::name)))
 }
 
+/// Reads a full block whose body has this schema, or a header.
 fn message(
     body: &Cursor<'_, '_>,
     block: &Cursor<'_, '_>,
-    schema: &Schema,
+    block_body: Option<&Schema>,
     network: &Network,
 ) -> Result<(Message, AgreedDuty), ParseError> {
     let slot = block.field("slot")?.uint64()?;
-    let object_root = schema.root(block, network)?;
-    let message = Message::at_slot(object_root, DOMAIN_BEACON_PROPOSER, slot, body, network)?;
+    let object = SignedObject::Block {
+        slot,
+        proposer_index: block.field("proposer_index")?.uint64()?,
+        parent_root: Root(block.field("parent_root")?.bytes()?),
+        state_root: Root(block.field("state_root")?.bytes()?),
+        body_root: Root(match block_body {
+            Some(schema) => schema.root(&block.field("body")?, network)?,
+            None => block.field("body_root")?.bytes()?,
+        }),
+    };
+    let message = Message::at_slot(object, DOMAIN_BEACON_PROPOSER, slot, body, network)?;
     Ok((message, AgreedDuty::Block { slot }))
 }
 
@@ -69,22 +78,6 @@ const MAX_DEPOSITS: u64 = 16;
 const MAX_VOLUNTARY_EXITS: u64 = 16;
 /// `DEPOSIT_CONTRACT_TREE_DEPTH` and the mixed-in count.
 const DEPOSIT_PROOF_LENGTH: u64 = 33;
-
-static PHASE0_BLOCK: Schema = Schema::Container(&[
-    Field("slot", &UINT64),
-    Field("proposer_index", &UINT64),
-    Field("parent_root", &BYTES32),
-    Field("state_root", &BYTES32),
-    Field("body", &PHASE0_BODY),
-]);
-
-static ALTAIR_BLOCK: Schema = Schema::Container(&[
-    Field("slot", &UINT64),
-    Field("proposer_index", &UINT64),
-    Field("parent_root", &BYTES32),
-    Field("state_root", &BYTES32),
-    Field("body", &ALTAIR_BODY),
-]);
 
 static PHASE0_BODY: Schema = Schema::Container(&[
     Field("randao_reveal", &SIGNATURE),

@@ -4,25 +4,23 @@
 //! exit's epoch is at or after Deneb in the network's schedule. It also applies if `fork_info` names this network's
 //! version of Deneb or a later fork, because an exit may name an epoch long past.
 
-use crate::message::containers::VOLUNTARY_EXIT;
 use crate::message::cursor::Cursor;
-use crate::message::domain::{DomainType, ForkInfo};
+use crate::message::domain::ForkInfo;
 use crate::message::error::ParseError;
 use crate::message::reader::Message;
+use crate::message::signable::{DOMAIN_VOLUNTARY_EXIT, SignedObject};
 use crate::network::{Fork, Network, Version};
 use crate::primitives::Epoch;
 use crate::slashing::AgreedDuty;
-
-const DOMAIN_VOLUNTARY_EXIT: DomainType = DomainType([0x04, 0, 0, 0]);
 
 pub(super) fn read(body: &Cursor<'_, '_>, network: &Network) -> Result<(Message, AgreedDuty), ParseError> {
     let exit = body.field("voluntary_exit")?;
     let epoch = exit.field("epoch")?.uint64()?;
     let validator_index = exit.field("validator_index")?.uint64()?;
-    let object_root = VOLUNTARY_EXIT.root(&exit, network)?;
+    let object = SignedObject::Exit { epoch, validator_index };
     let fork_info = ForkInfo::read(body)?;
     let version = domain_version(epoch, &fork_info, network);
-    let mut message = Message::on_chain(object_root, DOMAIN_VOLUNTARY_EXIT, version, &fork_info);
+    let mut message = Message::on_chain(object, DOMAIN_VOLUNTARY_EXIT, version, &fork_info);
     // Whether an earlier exit has the Capella domain depends on where the chain's head is.
     let head = fork_info.current_version();
     if network.fork_at_epoch(epoch) < Fork::Deneb && network.fork_of_version(head).is_none() {
