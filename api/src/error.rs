@@ -9,6 +9,7 @@ use axum::response::{IntoResponse, Response};
 use consigner_base::error::one_line;
 use consigner_base::trace::{self, Record};
 use consigner_keys::SignError;
+use consigner_keys::keyholder::{KeyholderError, Refusal};
 use consigner_net::wire::error_body;
 use consigner_net::{BodyError, HostProblem};
 use consigner_raft::{AuthorizeError, InitialiseError, MembershipError, MembershipRefusal, ProposeError, Unavailable};
@@ -50,9 +51,9 @@ pub(crate) enum ApiError {
     NotAcceptable,
     #[error(transparent)]
     Body(#[from] BodyError),
-    /// Slashable; `log_index` is the index of the refusal in the cluster's log.
+    /// Slashable; `log_index` is the index of the refusal in the cluster's log, unless the keyholder refused.
     #[error("{violation}")]
-    Refused { violation: Violation, log_index: u64 },
+    Refused { violation: Violation, log_index: Option<u64> },
     #[error(
         "the request is for another chain: its genesis_validators_root is {got}, this cluster signs for {expected}"
     )]
@@ -214,7 +215,7 @@ impl From<ParseError> for ApiError {
 impl From<AuthorizeError> for ApiError {
     fn from(error: AuthorizeError) -> Self {
         match error {
-            AuthorizeError::Refused { violation, log_index } => Self::Refused { violation, log_index },
+            AuthorizeError::Refused { violation, log_index } => Self::Refused { violation, log_index: Some(log_index) },
             AuthorizeError::Denied { reason } => Self::Forbidden(reason),
             AuthorizeError::OtherChain { expected, got } => Self::OtherChain { expected, got },
             AuthorizeError::UnknownKey(key) => Self::UnknownKey(key),
@@ -235,6 +236,12 @@ impl From<SignError> for ApiError {
             SignError::Stopped => Self::Unavailable("this node is stopping".to_owned()),
             // The keyring has logged it as an ERROR, with the key.
             SignError::Mismatch => Self::Internal,
+            SignError::Keyholder(KeyholderError::Refused(Refusal::Slashable(_, violation))) => {
+                Self::Refused { violation, log_index: None }
+            }
+            SignError::Keyholder(KeyholderError::Gone) => Self::Unavailable(error.to_string()),
+            // Logged when the refusal arrived.
+            SignError::Keyholder(KeyholderError::Refused(_) | KeyholderError::Unexpected) => Self::Internal,
         }
     }
 }

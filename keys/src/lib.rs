@@ -38,6 +38,7 @@ pub mod development;
 mod file;
 mod file_user;
 pub mod generate;
+pub mod keyholder;
 pub mod keyring;
 pub mod keystore;
 pub mod loader;
@@ -55,6 +56,7 @@ mod vectors;
 
 pub use bls::{BadSecret, HashedRoot, SecretKey, verify};
 pub use file_user::FileUser;
+pub use keyholder::Keyholder;
 pub use keyring::{Keyring, KeyringOptions, SignError, SignPriority};
 pub use keystore::{DecryptPool, Keystore, KeystoreError, Password};
 pub use loader::{DataKeyStatus, KeyLoader, KeyLoaderError, KeyLoaderStatus};
@@ -65,5 +67,5 @@ pub use remote::{AwsKmsConfig, VaultTransitConfig};
 pub use sealing::AwsKmsSealer;
 #[cfg(feature = "vault")]
 pub use sealing::VaultTransitSealer;
-pub use sealing::{LocalSealer, PlainDataKey, Sealer, SealerError, Sealers, seal, unseal};
+pub use sealing::{KeyholderSealer, LocalSealer, MasterKey, PlainDataKey, Sealer, SealerError, Sealers, seal, unseal};
 pub use source::{Candidate, Material, SourceError};

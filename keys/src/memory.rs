@@ -1,8 +1,28 @@
-//! Disables core dumps and tracing, so that the operating system does not expose this process's secrets.
+//! Keeps secrets out of images of this process: no core dumps, no tracing, no copies on the stack.
 
 use rustix::process::{Resource, Rlimit};
 use std::fmt;
 use std::io;
+
+/// More than unwrapping or encrypting a key takes, also unoptimized.
+const SCRUBBED_STACK_BYTES: usize = 128 << 10;
+
+/// Runs `work` and overwrites the stack that it used: a move copies a secret, and only the last copy erases itself.
+pub fn scrubbed<T>(work: impl FnOnce() -> T) -> T {
+    #[inline(never)]
+    fn apart<T>(work: impl FnOnce() -> T) -> T {
+        work()
+    }
+    let result = apart(work);
+    erase_stack::<SCRUBBED_STACK_BYTES>();
+    result
+}
+
+/// Overwrites what calls that have returned left on the stack.
+#[inline(never)]
+pub(crate) fn erase_stack<const BYTES: usize>() {
+    std::hint::black_box(&mut [0_u8; BYTES]);
+}
 
 /// The result of [`harden_process`]; displayed as one line.
 #[derive(Debug)]

@@ -137,6 +137,8 @@ pub enum Operation {
     TlsReload,
     /// Opening a key file, or a file that says where keys are stored.
     KeyFile,
+    /// The keyholder refused something, or the node refused the keyholder.
+    Keyholder,
     /// The count of records that a rate limit dropped from the audit.
     LeftOut,
 }
@@ -251,6 +253,7 @@ impl Operation {
             Self::ConfigReload => "config_reload",
             Self::TlsReload => "tls_reload",
             Self::KeyFile => "key_file",
+            Self::Keyholder => "keyholder",
             Self::LeftOut => "left_out",
         }
     }

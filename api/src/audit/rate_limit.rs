@@ -40,6 +40,8 @@ pub enum AuditRateLimit {
     Signed,
     /// Registrations and deposits that were signed.
     Registered,
+    /// Refusals of and by the keyholder.
+    Keyholder,
 }
 
 impl AuditRateLimit {
@@ -55,6 +57,7 @@ impl AuditRateLimit {
             Self::Slashable => "requests that slashing protection refused",
             Self::Signed => "blocks and exits that were signed",
             Self::Registered => "registrations and deposits that were signed",
+            Self::Keyholder => "refusals of and by the keyholder",
         }
     }
 

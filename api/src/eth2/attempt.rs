@@ -75,7 +75,7 @@ impl<'a> SignAttempt<'a> {
     /// The answer is known.
     pub(super) fn answered(&mut self, error: Option<&ApiError>) {
         self.is_answered = true;
-        if let Some(ApiError::Refused { log_index, .. }) = error {
+        if let Some(ApiError::Refused { log_index: Some(log_index), .. }) = error {
             self.log_index = Some(*log_index);
         }
         // Other errors arise on this node, before the cluster is asked.

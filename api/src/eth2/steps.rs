@@ -74,8 +74,9 @@ pub(super) async fn sign(
         let span = Span::child("authorize", Kind::Internal);
         let permits = span.around(authorize, |record, answers| trace::authorized(record, answers)).await;
         let mut signatures = Vec::with_capacity(permits.len());
-        for (permit, attempt) in permits.into_iter().zip(attempts) {
-            let permit = permit.inspect(|permit| attempt.permitted(permit));
+        for ((permit, request), attempt) in permits.into_iter().zip(served).zip(attempts) {
+            let permit =
+                permit.map(|permit| permit.made_of(request.signable)).inspect(|permit| attempt.permitted(permit));
             signatures.push(async move { Ok(app.keyring.sign_with(permit?, urgency(priority)).await?) });
         }
         results = join_all(signatures).await;

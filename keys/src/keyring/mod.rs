@@ -1,6 +1,7 @@
 //! The keyring: keeps unsealed keys in locked memory and signs in exchange for a permit.
 //!
-//! There is no other way to a signature, and no way to read a secret back.
+//! There is no other way to a signature, and no way to read a secret back. With a keyholder it knows only which keys
+//! that holds, and passes the permits on.
 
 mod pool;
 mod store;
@@ -8,6 +9,7 @@ mod store;
 mod tests;
 
 use crate::bls::SecretKey;
+use crate::keyholder::{Keyholder, KeyholderError, Refusal};
 use crate::root_cache::{HASHED_ROOTS_DEFAULT, RootCache};
 use crate::sealing::{PlainDataKey, unseal};
 use consigner_base::error::Error;
@@ -64,19 +66,54 @@ pub enum SignError {
     /// The keyring was stopped.
     #[error("the keyring has stopped")]
     Stopped,
+    /// The keyholder is gone, or refuses.
+    #[error(transparent)]
+    Keyholder(KeyholderError),
+}
+
+impl From<KeyholderError> for SignError {
+    fn from(error: KeyholderError) -> Self {
+        match error {
+            KeyholderError::Refused(Refusal::UnknownKey) => Self::UnknownKey,
+            KeyholderError::Refused(Refusal::Overloaded) => Self::Overloaded,
+            KeyholderError::Refused(_) | KeyholderError::Gone | KeyholderError::Unexpected => Self::Keyholder(error),
+        }
+    }
 }
 
 /// The keys of one node.
 pub struct Keyring {
     keys: Arc<KeyStore>,
-    pool: Pool,
+    signer: Signer,
+}
+
+/// Where the secrets are, and signatures are made.
+enum Signer {
+    Here(Pool),
+    Keyholder(Arc<Keyholder>),
 }
 
 impl Keyring {
     /// Starts the signing threads. Dropping the keyring ends them after their current signature.
     pub fn new(options: &KeyringOptions) -> io::Result<Self> {
         let roots = RootCache::new(options.hashed_roots);
-        Ok(Self { keys: Arc::new(KeyStore::new()), pool: Pool::start(options.threads, options.queue, roots)? })
+        let signer = Signer::Here(Pool::start(options.threads, options.queue, roots)?);
+        Ok(Self { keys: Arc::new(KeyStore::new()), signer })
+    }
+
+    /// A keyring whose secrets are in a keyholder.
+    #[must_use]
+    pub fn behind(keyholder: Arc<Keyholder>) -> Self {
+        Self { keys: Arc::new(KeyStore::new()), signer: Signer::Keyholder(keyholder) }
+    }
+
+    /// The keyholder, if the secrets are in one.
+    #[must_use]
+    pub const fn keyholder(&self) -> Option<&Arc<Keyholder>> {
+        match &self.signer {
+            Signer::Here(_) => None,
+            Signer::Keyholder(keyholder) => Some(keyholder),
+        }
     }
 
     /// Signs the permit's root with the permit's key. This is the only way to get a signature.
@@ -90,16 +127,29 @@ impl Keyring {
     /// As [`Self::sign`], but ahead of less urgent permits in the queue.
     pub async fn sign_with(&self, permit: SignPermit, urgency: SignPriority) -> Result<Signature, SignError> {
         let hold = self.keys.hold(permit.public_key()).ok_or(SignError::UnknownKey)?;
-        let (reply, answer) = oneshot::channel();
         let span = Span::child("sign", Kind::Internal);
-        self.pool.submit(SignJob { permit, hold: hold.clone(), reply, span }, urgency)?;
-        let answer = answer.await;
+        let answer = match &self.signer {
+            Signer::Here(pool) => {
+                let (reply, answer) = oneshot::channel();
+                pool.submit(SignJob { permit, hold: hold.clone(), reply, span }, urgency)?;
+                answer.await.unwrap_or(Err(SignError::Stopped))
+            }
+            Signer::Keyholder(keyholder) => {
+                let answer = keyholder.sign(permit, urgency).await;
+                span.end(|record| {
+                    if let Err(error) = &answer {
+                        record.fail(error);
+                    }
+                });
+                answer.map_err(SignError::from)
+            }
+        };
         // A signature of a key that was removed meanwhile is dropped here, not handed out. `remove` waits for
         // `hold`, which lives until this call has ended.
         if hold.is_removed() {
             return Err(SignError::UnknownKey);
         }
-        answer.unwrap_or(Err(SignError::Stopped))
+        answer
     }
 
     /// Unseals a key and stores it. Its public key is checked before its first signature, which saves 113 us here.
@@ -112,7 +162,17 @@ impl Keyring {
 
     /// Stores an unsealed secret; see [`Self::insert`].
     pub(crate) fn hold(&self, public_key: PublicKey, secret: &SecretKey) -> bool {
-        self.keys.insert(public_key, secret)
+        self.keys.insert(public_key, Some(secret))
+    }
+
+    /// Notes that the keyholder was given this key.
+    pub(crate) fn note_held(&self, public_key: PublicKey) {
+        self.keys.insert(public_key, None);
+    }
+
+    /// Notes that the keyholder does not have this key after all.
+    pub(crate) fn note_lost(&self, public_key: &PublicKey) {
+        self.keys.unlink(public_key);
     }
 
     /// Whether the key is held and its secret is not known to be another key's.
@@ -126,6 +186,10 @@ impl Keyring {
     /// secret is erased. The key is gone from the first poll on, even if this future is dropped while it waits.
     pub async fn remove(&self, public_key: &PublicKey) -> bool {
         let Some(key) = self.keys.unlink(public_key) else { return false };
+        if let Some(keyholder) = self.keyholder() {
+            // Not awaited: a keyholder that hangs must not hold up a deletion, and its signatures are dropped here.
+            keyholder.release(*public_key);
+        }
         self.keys.released(key).await;
         true
     }
@@ -163,18 +227,32 @@ impl Keyring {
     /// Permits that wait for a signing thread now, for metrics.
     #[must_use]
     pub fn queued(&self) -> usize {
-        self.pool.queued()
+        match &self.signer {
+            Signer::Here(pool) => pool.queued(),
+            Signer::Keyholder(keyholder) => keyholder.unanswered(),
+        }
     }
 
     /// Whether all secrets so far are in locked memory; if not, the log says how to fix that.
     #[must_use]
     pub fn is_memory_locked(&self) -> bool {
-        self.keys.is_memory_locked()
+        match &self.signer {
+            Signer::Here(_) => self.keys.is_memory_locked(),
+            Signer::Keyholder(keyholder) => keyholder.status().is_none_or(|status| status.is_memory_locked),
+        }
     }
 
     /// Refuses new permits but signs those already queued, for a graceful stop.
     pub fn stop(&self) {
-        self.pool.close();
+        if let Signer::Here(pool) = &self.signer {
+            pool.close();
+        }
+    }
+
+    #[cfg(test)]
+    fn roots(&self) -> &RootCache {
+        let Signer::Here(pool) = &self.signer else { panic!("the keyholder has the roots") };
+        &pool.roots
     }
 }
 

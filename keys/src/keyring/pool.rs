@@ -5,6 +5,7 @@
 
 use super::SignError;
 use super::store::KeyGuard;
+use crate::memory::erase_stack;
 use crate::root_cache::RootCache;
 use consigner_base::trace::{Record, Span};
 use consigner_rules::{SignPermit, Signature};
@@ -21,7 +22,7 @@ const GROUP_MAX: usize = 16;
 const SIGNING_STACK_BYTES: usize = 32 << 10;
 
 /// The priority of a queued permit. The variants index the queues, so they must stay in this order.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub enum SignPriority {
     /// Before everything else. Use it sparingly: all others wait while there are any.
     High,
@@ -178,7 +179,7 @@ fn note_dequeued(record: &mut Record) {
 fn answer(group: Vec<SignJob>, roots: &RootCache) {
     let (jobs, signatures) = sign(group, roots);
     // Before the answers: a removal waits for the jobs, and expects its secret to be gone.
-    erase_stack();
+    erase_stack::<SIGNING_STACK_BYTES>();
     for (job, signature) in jobs.into_iter().zip(signatures) {
         job.answer(Ok(signature));
     }
@@ -205,13 +206,6 @@ fn sign(group: Vec<SignJob>, roots: &RootCache) -> (Vec<SignJob>, Vec<Signature>
     }
     let signatures = jobs.first().map(|first| roots.sign(first.permit.signing_root(), &secrets));
     (jobs, signatures.unwrap_or_default())
-}
-
-/// Overwrites what calls that have returned left on the stack: a move copies a secret, and only the last copy erases
-/// itself.
-#[inline(never)]
-fn erase_stack() {
-    std::hint::black_box(&mut [0_u8; SIGNING_STACK_BYTES]);
 }
 
 impl SignJob {

@@ -22,7 +22,8 @@ pub(super) struct KeyStore {
 
 /// One secret and its state.
 pub(super) struct Key {
-    secret: Slot,
+    /// `None` if the keyholder has it.
+    secret: Option<Slot>,
     guards: AtomicU32,
     removed: AtomicBool,
     match_state: AtomicU8,
@@ -52,7 +53,7 @@ impl KeyStore {
     }
 
     /// Returns whether the key was stored. An existing one is replaced only if its secret proved wrong.
-    pub(super) fn insert(&self, public_key: PublicKey, secret: &SecretKey) -> bool {
+    pub(super) fn insert(&self, public_key: PublicKey, secret: Option<&SecretKey>) -> bool {
         let mut map = self.write();
         let is_needed = map.get(&public_key).is_none_or(|key| key.is_mismatch());
         if is_needed {
@@ -118,9 +119,9 @@ impl KeyStore {
 }
 
 impl Key {
-    fn new(arena: &Arena, secret: &SecretKey) -> Self {
+    fn new(arena: &Arena, secret: Option<&SecretKey>) -> Self {
         Self {
-            secret: arena.store(secret.scalar()),
+            secret: secret.map(|secret| arena.store(secret.scalar())),
             guards: AtomicU32::new(0),
             removed: AtomicBool::new(false),
             match_state: AtomicU8::new(UNCHECKED),
@@ -162,7 +163,7 @@ impl KeyGuard {
 
     /// A stack copy of the secret, if it matches the public key.
     pub(super) fn secret_of(&self, public_key: &PublicKey) -> Option<SecretKey> {
-        let secret = SecretKey::from_scalar(&self.key.secret.read());
+        let secret = SecretKey::from_scalar(&self.key.secret.as_ref()?.read());
         self.key.check(&secret, public_key).then_some(secret)
     }
 }

@@ -93,7 +93,7 @@ async fn those_that_fall_out_of_a_group_shift_no_signature_to_another_key() {
     let wrong = sealed_under_a_foreign_name(names[1], &data_key, &interop_secret(99));
     keyring.insert(&wrong, &data_key, &CLUSTER).unwrap();
     // The thread is stuck with this one while the group gathers.
-    let frozen = keyring.pool.roots.freeze();
+    let frozen = keyring.roots().freeze();
     let mut ahead = pin!(keyring.sign(permit(names[0], root(1))));
     assert!(poll(ahead.as_mut()).is_pending());
     let mut calls: Vec<_> = names.iter().map(|name| Box::pin(keyring.sign(permit(*name, root(2))))).collect();
@@ -151,12 +151,12 @@ async fn a_secret_of_another_public_key_never_signs_until_the_right_one_comes() 
 async fn a_signature_that_is_ready_when_its_key_is_removed_is_dropped() {
     let (keyring, names) = keyring(1, 4, 1);
     let name = names[0];
-    let frozen = keyring.pool.roots.freeze();
+    let frozen = keyring.roots().freeze();
     let mut call = pin!(keyring.sign(permit(name, root(1))));
     assert!(poll(call.as_mut()).is_pending());
     drop(frozen);
     // The thread has released the key, so the signature is ready; only the caller still holds the key.
-    wait_until(|| keyring.pool.roots.knows(&root(1)) && keyring.keys.guards(&name) == 1);
+    wait_until(|| keyring.roots().knows(&root(1)) && keyring.keys.guards(&name) == 1);
 
     let mut removal = pin!(keyring.remove(&name));
     assert!(poll(removal.as_mut()).is_pending(), "a signing call is under way");
@@ -168,7 +168,7 @@ async fn a_signature_that_is_ready_when_its_key_is_removed_is_dropped() {
 #[tokio::test]
 async fn removal_waits_for_the_thread_that_is_signing_and_spares_other_keys() {
     let (keyring, names) = keyring(1, 8, 2);
-    let frozen = keyring.pool.roots.freeze();
+    let frozen = keyring.roots().freeze();
     let mut signing = Box::pin(keyring.sign(permit(names[0], root(1))));
     assert!(poll(signing.as_mut()).is_pending());
     wait_until(|| keyring.queued() == 0);
@@ -185,14 +185,14 @@ async fn removal_waits_for_the_thread_that_is_signing_and_spares_other_keys() {
     assert_eq!(within(waiting.as_mut()).await, Err(SignError::UnknownKey));
     assert!(within(removal.as_mut()).await);
     assert_eq!(within(other.as_mut()).await, Ok(expected(1, &root(3))));
-    assert!(!keyring.pool.roots.knows(&root(2)), "no work is done for a removed key");
+    assert!(!keyring.roots().knows(&root(2)), "no work is done for a removed key");
     assert!(!within(keyring.remove(&names[0])).await, "it is gone");
 }
 
 #[tokio::test]
 async fn a_removal_nobody_waits_for_still_removes() {
     let (keyring, names) = keyring(1, 8, 1);
-    let frozen = keyring.pool.roots.freeze();
+    let frozen = keyring.roots().freeze();
     let mut call = pin!(keyring.sign(permit(names[0], root(1))));
     assert!(poll(call.as_mut()).is_pending());
     {
@@ -218,7 +218,7 @@ async fn in_a_storm_nothing_signs_after_removal_and_the_key_can_come_back() {
                 tokio::spawn(async move { sign_until_removed(&keyring, name, root(round), &removed).await })
             })
             .collect();
-        wait_until(|| keyring.pool.roots.knows(&root(round)));
+        wait_until(|| keyring.roots().knows(&root(round)));
         assert!(within(keyring.remove(&name)).await);
         removed.store(true, Ordering::SeqCst);
         for call in storm {
@@ -248,7 +248,7 @@ async fn sign_until_removed(keyring: &Keyring, name: PublicKey, root: Root, remo
 #[tokio::test]
 async fn a_full_queue_says_so_at_once_and_loses_nothing() {
     let (keyring, names) = keyring(1, 2, 1);
-    let frozen = keyring.pool.roots.freeze();
+    let frozen = keyring.roots().freeze();
     let mut calls = Vec::new();
     for number in 0..3 {
         let mut call = Box::pin(keyring.sign(permit(names[0], root(number))));
@@ -269,7 +269,7 @@ async fn a_full_queue_says_so_at_once_and_loses_nothing() {
 #[tokio::test]
 async fn work_that_nobody_waits_for_is_not_done() {
     let (keyring, names) = keyring(1, 8, 1);
-    let frozen = keyring.pool.roots.freeze();
+    let frozen = keyring.roots().freeze();
     let mut first = pin!(keyring.sign(permit(names[0], root(1))));
     assert!(poll(first.as_mut()).is_pending());
     let mut withdrawn = Box::pin(keyring.sign(permit(names[0], root(2))));
@@ -278,14 +278,14 @@ async fn work_that_nobody_waits_for_is_not_done() {
     drop(frozen);
     assert_eq!(within(first.as_mut()).await, Ok(expected(0, &root(1))));
     assert_eq!(within(keyring.sign(permit(names[0], root(3)))).await, Ok(expected(0, &root(3))));
-    assert!(!keyring.pool.roots.knows(&root(2)));
+    assert!(!keyring.roots().knows(&root(2)));
     assert_eq!(keyring.keys.guards(&names[0]), 0);
 }
 
 #[tokio::test]
 async fn a_stopped_keyring_finishes_what_waits_and_takes_nothing_new() {
     let (keyring, names) = keyring(1, 8, 1);
-    let frozen = keyring.pool.roots.freeze();
+    let frozen = keyring.roots().freeze();
     let mut calls = [1, 2].map(|number| Box::pin(keyring.sign(permit(names[0], root(number)))));
     for call in &mut calls {
         assert!(poll(call.as_mut()).is_pending());
@@ -301,7 +301,7 @@ async fn a_stopped_keyring_finishes_what_waits_and_takes_nothing_new() {
 #[tokio::test]
 async fn a_dropped_keyring_ends_its_threads_and_erases_its_keys() {
     let (keyring, names) = keyring(2, 8, 1);
-    let frozen = keyring.pool.roots.freeze();
+    let frozen = keyring.roots().freeze();
     let mut abandoned = Box::pin(keyring.sign(permit(names[0], root(1))));
     assert!(poll(abandoned.as_mut()).is_pending());
     drop(abandoned);

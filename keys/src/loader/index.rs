@@ -21,10 +21,22 @@ const FIRST_ATTEMPT_GRACE: Duration = Duration::from_secs(5);
 pub(super) struct DataKeyIndex {
     data_keys: BTreeMap<[u8; 16], DataKeyEntry>,
     failed: HashMap<PublicKey, Error>,
-    /// Removed keys whose signing calls have not all ended.
-    pub(super) releasing: usize,
+    /// Removed keys whose signing calls have not all ended, and batches of keys on their way to the keyholder.
+    pub(super) unfinished: usize,
+    /// The records of all keys, if they are in a keyholder: it needs them again after a restart.
+    pub(super) records: HashMap<PublicKey, Arc<SealedKey>>,
+    /// Counts the connections to the keyholder that have ended. What was opened in one of them is closed again.
+    pub(super) restarts: u64,
     /// By kind. Entries are never removed, so that a gauge is not stuck at its last failure.
     sealers: BTreeMap<String, Probe>,
+}
+
+/// A data key that is open.
+#[derive(Clone)]
+pub(super) enum OpenDataKey {
+    Here(Arc<PlainDataKey>),
+    /// In the keyholder, after so many restarts.
+    InKeyholder(u64),
 }
 
 /// The result of a sealer's last probe.
@@ -37,7 +49,7 @@ struct Probe {
 
 struct DataKeyEntry {
     record: DataKey,
-    open: Option<Arc<PlainDataKey>>,
+    open: Option<OpenDataKey>,
     /// Whether the replicated state has it; a locally generated one may not be committed yet.
     in_state: bool,
     waiting: HashMap<PublicKey, Arc<SealedKey>>,
@@ -83,6 +95,7 @@ impl DataKeyIndex {
     pub(super) fn replace_data_keys(&mut self, records: Vec<DataKey>) {
         let mut before = std::mem::take(&mut self.data_keys);
         self.failed.clear();
+        self.records.clear();
         for record in records {
             if let Some(mut entry) = before.remove(&record.id).filter(|entry| entry.record == record) {
                 entry.waiting.clear();
@@ -93,7 +106,7 @@ impl DataKeyIndex {
         self.data_keys.extend(before.into_iter().filter(|(_, entry)| !entry.in_state));
     }
 
-    pub(super) fn open(&self, id: &[u8; 16]) -> Option<Arc<PlainDataKey>> {
+    pub(super) fn open(&self, id: &[u8; 16]) -> Option<OpenDataKey> {
         self.data_keys.get(id)?.open.clone()
     }
 
@@ -136,6 +149,7 @@ impl DataKeyIndex {
     /// Forgets that a key waits or has failed.
     pub(super) fn forget(&mut self, public_key: &PublicKey) {
         self.failed.remove(public_key);
+        self.records.remove(public_key);
         for entry in self.data_keys.values_mut() {
             entry.waiting.remove(public_key);
         }
@@ -169,9 +183,33 @@ impl DataKeyIndex {
         self.data_keys.values().filter(|entry| entry.open.is_none()).filter_map(|entry| entry.next_attempt).min()
     }
 
-    pub(super) fn opened(&mut self, id: &[u8; 16], open: Arc<PlainDataKey>) {
-        if let Some(entry) = self.data_keys.get_mut(id) {
+    pub(super) fn opened(&mut self, id: &[u8; 16], open: OpenDataKey) {
+        let is_stale = matches!(open, OpenDataKey::InKeyholder(restarts) if restarts != self.restarts);
+        if let Some(entry) = self.data_keys.get_mut(id).filter(|_| !is_stale) {
             entry.open.get_or_insert(open);
+        }
+    }
+
+    pub(super) fn ids(&self) -> Vec<[u8; 16]> {
+        self.data_keys.keys().copied().collect()
+    }
+
+    /// The keyholder has forgotten everything: all data keys are closed, and all keys wait.
+    pub(super) fn close_all(&mut self) {
+        self.restarts += 1;
+        self.failed.clear();
+        self.data_keys.values_mut().for_each(|entry| entry.open = None);
+        let records: Vec<Arc<SealedKey>> = self.records.values().cloned().collect();
+        records.into_iter().for_each(|sealed| self.wait(sealed));
+    }
+
+    /// Makes every closed data key due, as if it had just arrived.
+    pub(super) fn retry(&mut self, now: Instant) {
+        for entry in self.data_keys.values_mut().filter(|entry| entry.open.is_none()) {
+            entry.next_attempt = Some(now);
+            entry.failures = 0;
+            entry.error = None;
+            entry.arrived = now;
         }
     }
 
@@ -186,7 +224,7 @@ impl DataKeyIndex {
     pub(super) fn is_settled(&self) -> bool {
         // Do not wait for a data key that has already failed: it may never open.
         let can_open = |entry: &DataKeyEntry| entry.open.is_some() || entry.error.is_none();
-        self.releasing == 0 && !self.data_keys.values().any(|entry| !entry.waiting.is_empty() && can_open(entry))
+        self.unfinished == 0 && !self.data_keys.values().any(|entry| !entry.waiting.is_empty() && can_open(entry))
     }
 
     pub(super) fn status(&self, current: impl Fn(&DataKey) -> bool) -> KeyLoaderStatus {

@@ -4,19 +4,21 @@
 //! background task while their keys wait. A key that is in the keyring stays there whatever happens to the sealer.
 
 mod index;
+mod keyholder;
 mod probe;
 #[cfg(test)]
 mod tests;
 mod unsealing;
 
 use crate::bls::SecretKey;
+use crate::keyholder::{KeyholderError, Refusal};
 use crate::keyring::Keyring;
-use crate::sealing::{PlainDataKey, Sealer, SealerError, Sealers, reseal, seal, unseal};
+use crate::sealing::{Sealer, SealerError, Sealers, reseal, seal, unseal};
 use consigner_base::error::Error;
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::{ClusterId, PublicKey};
 use futures::FutureExt as _;
-use index::DataKeyIndex;
+use index::{DataKeyIndex, OpenDataKey};
 use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -43,6 +45,17 @@ pub enum KeyLoaderError {
     /// A key could not be sealed or unsealed.
     #[error("{0}")]
     Seal(Error),
+}
+
+impl From<KeyholderError> for KeyLoaderError {
+    fn from(error: KeyholderError) -> Self {
+        match error {
+            KeyholderError::Refused(Refusal::DataKeyClosed(data_key)) => Self::NotOpen { data_key },
+            KeyholderError::Refused(_) | KeyholderError::Gone | KeyholderError::Unexpected => {
+                Self::Sealer(error.into())
+            }
+        }
+    }
 }
 
 /// Which keys are open on this node, and which are not.
@@ -134,7 +147,9 @@ impl KeyLoader {
             }
         }
         index.replace_data_keys(data_keys);
+        self.close_removed(&index);
         for sealed in keys {
+            self.remember(&mut index, &sealed);
             if !self.keyring.is_usable(&sealed.public_key) {
                 self.take(&mut index, sealed);
             }
@@ -144,11 +159,13 @@ impl KeyLoader {
     }
 
     /// Loads a key that was imported, or resealed under another data key.
-    pub fn add(&self, sealed: &SealedKey, data_key: &DataKey) {
+    pub fn add(self: &Arc<Self>, sealed: &SealedKey, data_key: &DataKey) {
         let mut index = self.index();
         index.forget(&sealed.public_key);
         index.add_data_key(data_key, true);
-        self.take(&mut index, Arc::new(sealed.clone()));
+        let sealed = Arc::new(sealed.clone());
+        self.remember(&mut index, &sealed);
+        self.take(&mut index, sealed);
         drop(index);
         self.changed.send_replace(());
     }
@@ -170,7 +187,10 @@ impl KeyLoader {
 
     /// Erases a data key that was removed from the state.
     pub fn remove_data_key(&self, id: &[u8; 16]) {
-        self.index().remove_data_key(id);
+        let mut index = self.index();
+        index.remove_data_key(id);
+        self.close_removed(&index);
+        drop(index);
         self.changed.send_replace(());
     }
 
@@ -179,7 +199,7 @@ impl KeyLoader {
     /// It does not wait for keys whose data key failed to open; [`Self::status`] reports those.
     pub async fn settled(&self) {
         let mut changed = self.changed.subscribe();
-        while !self.index().is_settled() {
+        while self.keyholder_trouble().is_none() && !self.index().is_settled() {
             if changed.changed().await.is_err() {
                 return;
             }
@@ -193,16 +213,20 @@ impl KeyLoader {
             None => self.sealers.in_use(),
             Some(kind) => self.sealer(kind)?,
         };
-        let (record, open) = sealer.generate(&self.cluster_id).await?;
-        let mut index = self.index();
-        index.add_data_key(&record, false);
-        index.opened(&record.id, Arc::new(open));
+        let (record, open) = self.generate(sealer).await?;
+        self.index().add_data_key(&record, false);
+        match open {
+            Some(open) => self.index().opened(&record.id, open),
+            None => self.open_data_key(&record).await.inspect_err(|_| self.discard_data_key(&record.id))?,
+        }
         Ok(record)
     }
 
     /// Forgets a locally generated data key that was never committed.
     pub fn discard_data_key(&self, id: &[u8; 16]) {
-        self.index().discard_data_key(id);
+        let mut index = self.index();
+        index.discard_data_key(id);
+        self.close_removed(&index);
     }
 
     /// Opens a data key of the state now, if it is not open yet.
@@ -212,23 +236,28 @@ impl KeyLoader {
         }
         let open = self.unwrap(data_key).await?;
         // Has no effect if the data key was removed from the state meanwhile.
-        self.index().opened(&data_key.id, Arc::new(open));
+        self.index().opened(&data_key.id, open);
         // Keys may have been waiting for it.
         self.changed.send_replace(());
         Ok(())
     }
 
-    /// Seals a secret under an open data key.
+    /// Seals a secret under an open data key. Call it on a blocking thread.
     pub fn seal(&self, data_key: &[u8; 16], secret: &SecretKey) -> Result<SealedKey, KeyLoaderError> {
-        seal(&*self.open(data_key)?, &self.cluster_id, secret).map_err(KeyLoaderError::Seal)
+        match self.open(data_key)? {
+            OpenDataKey::Here(open) => seal(&open, &self.cluster_id, secret).map_err(KeyLoaderError::Seal),
+            OpenDataKey::InKeyholder(_) => self.seal_in_keyholder(data_key, secret),
+        }
     }
 
     /// Reseals keys under another data key. Takes about 120 us per key, so call it on a blocking thread.
     pub fn reseal(&self, keys: &[Arc<SealedKey>], to: &[u8; 16]) -> Result<Vec<SealedKey>, KeyLoaderError> {
-        let to = self.open(to)?;
-        keys.iter()
-            .map(|sealed| reseal(sealed, &*self.open(&sealed.data_key)?, &to).map_err(KeyLoaderError::Seal))
-            .collect()
+        let target = self.open(to)?;
+        let one = |sealed: &Arc<SealedKey>| match (self.open(&sealed.data_key)?, &target) {
+            (OpenDataKey::Here(from), OpenDataKey::Here(to)) => reseal(sealed, &from, to).map_err(KeyLoaderError::Seal),
+            _ => self.reseal_in_keyholder(sealed, to),
+        };
+        keys.iter().map(one).collect()
     }
 
     /// Whether a data key is open here.
@@ -255,6 +284,9 @@ impl KeyLoader {
         let current =
             |data_key: &DataKey| self.sealers.get(&data_key.sealer).is_some_and(|sealer| sealer.is_current(data_key));
         let mut status = self.index().status(current);
+        if let Some(why) = self.keyholder_trouble() {
+            status.data_keys.iter_mut().for_each(|data_key| data_key.error = Some(why.clone()));
+        }
         for sealer in self.sealers.iter() {
             status.sealers.entry(sealer.kind().to_owned()).or_default();
         }
@@ -266,27 +298,42 @@ impl KeyLoader {
     #[must_use]
     pub fn not_ready(&self) -> Option<String> {
         let status = self.status();
-        status
-            .trouble()
-            .filter(|_| status.is_opening || status.closed_keys() > self.keyring.len() || self.keyring.is_empty())
+        let is_unfit = status.is_opening || status.closed_keys() > self.keyring.len() || self.keyring.is_empty();
+        self.keyholder_trouble().or_else(|| status.trouble().filter(|_| is_unfit))
     }
 
     fn sealer(&self, kind: &str) -> Result<&Arc<dyn Sealer>, KeyLoaderError> {
         self.sealers.get(kind).ok_or_else(|| KeyLoaderError::NoSealer { kind: kind.to_owned() })
     }
 
-    async fn unwrap(&self, data_key: &DataKey) -> Result<PlainDataKey, KeyLoaderError> {
-        Ok(self.sealer(&data_key.sealer)?.unwrap(data_key, &self.cluster_id).await?)
+    /// A data key for a keyholder is not open yet.
+    async fn generate(&self, sealer: &Arc<dyn Sealer>) -> Result<(DataKey, Option<OpenDataKey>), SealerError> {
+        if let Some(keyholder) = self.keyring.keyholder() {
+            return Ok((sealer.generate_for(keyholder, &self.cluster_id).await?, None));
+        }
+        let (record, open) = sealer.generate(&self.cluster_id).await?;
+        Ok((record, Some(OpenDataKey::Here(Arc::new(open)))))
     }
 
-    fn open(&self, data_key: &[u8; 16]) -> Result<Arc<PlainDataKey>, KeyLoaderError> {
+    async fn unwrap(&self, data_key: &DataKey) -> Result<OpenDataKey, KeyLoaderError> {
+        let sealer = self.sealer(&data_key.sealer)?;
+        let Some(keyholder) = self.keyring.keyholder() else {
+            return Ok(OpenDataKey::Here(Arc::new(sealer.unwrap(data_key, &self.cluster_id).await?)));
+        };
+        let restarts = self.index().restarts;
+        sealer.open_in(keyholder, data_key, &self.cluster_id).await?;
+        Ok(OpenDataKey::InKeyholder(restarts))
+    }
+
+    fn open(&self, data_key: &[u8; 16]) -> Result<OpenDataKey, KeyLoaderError> {
         self.index().open(data_key).ok_or(KeyLoaderError::NotOpen { data_key: *data_key })
     }
 
     /// Loads a key if its data key is open; otherwise it waits in the index.
-    fn take(&self, index: &mut DataKeyIndex, sealed: Arc<SealedKey>) {
+    fn take(self: &Arc<Self>, index: &mut DataKeyIndex, sealed: Arc<SealedKey>) {
         match index.open(&sealed.data_key) {
-            Some(data_key) => {
+            Some(OpenDataKey::InKeyholder(_)) => self.send(index, vec![sealed]),
+            Some(OpenDataKey::Here(data_key)) => {
                 let opened = unseal(&data_key, &self.cluster_id, &sealed);
                 self.hold(index, &sealed, opened);
             }
@@ -319,11 +366,11 @@ impl KeyLoader {
         if (&mut removal).now_or_never().is_some() {
             return;
         }
-        index.releasing += 1;
+        index.unfinished += 1;
         let loader = Arc::clone(self);
         tokio::spawn(async move {
             removal.await;
-            loader.index().releasing -= 1;
+            loader.index().unfinished -= 1;
             loader.changed.send_replace(());
         });
     }

@@ -25,6 +25,9 @@ impl KeyLoader {
     /// Rereads a sealer's files and has it unwrap its open data keys again; [`Self::status`] reports the result. Closed
     /// data keys are left to [`Self::run`].
     pub async fn probe_sealer(&self, sealer: &Arc<dyn Sealer>) {
+        if self.keyholder_trouble().is_some() {
+            return;
+        }
         let kind = sealer.kind();
         let open = self.index().open_of(kind);
         let tried = open.iter().map(|record| async move {
@@ -70,8 +73,10 @@ impl KeyLoader {
             let _known_as_before = sealer.refresh(&self.cluster_id).await;
             return Ok(());
         }
-        let (record, _) = sealer.generate(&self.cluster_id).await?;
-        self.probe_data_key(&record).await
+        let (record, _) = self.generate(sealer).await?;
+        let probed = self.probe_data_key(&record).await;
+        self.discard_data_key(&record.id);
+        probed
     }
 }
 

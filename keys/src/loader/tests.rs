@@ -4,6 +4,7 @@ use super::*;
 use crate::development::interop_secret;
 use crate::keyring::{KeyringOptions, SignError};
 use crate::remote::{CallError, Failure};
+use crate::sealing::PlainDataKey;
 use crate::sealing::{KeyFileError, LocalSealer, Sealer};
 use consigner_rules::permit::UnslashableType;
 use consigner_rules::{Root, SignPermit, Unslashable};

@@ -2,6 +2,7 @@
 //!
 //! It gives up only on a record that can never open: revoked access may be restored.
 
+use super::index::OpenDataKey;
 use super::{KeyLoader, KeyLoaderError};
 use crate::sealing::{SealerError, unseal_with};
 use consigner_base::error::one_line;
@@ -28,9 +29,12 @@ impl KeyLoader {
         loop {
             changed.mark_unchanged();
             // Bounded by the data keys of the state: a handful.
-            in_flight.extend(self.index().due(Instant::now()).into_iter().map(|record| self.attempt(record)));
+            let can_open = self.keyholder_trouble().is_none();
+            if can_open {
+                in_flight.extend(self.index().due(Instant::now()).into_iter().map(|record| self.attempt(record)));
+            }
             self.drain().await;
-            let next = self.index().next_due();
+            let next = self.index().next_due().filter(|_| can_open);
             let timer = async {
                 match next {
                     Some(next) => tokio::time::sleep_until(next).await,
@@ -49,7 +53,7 @@ impl KeyLoader {
         let id = hex::encode(record.id);
         match self.unwrap(&record).await {
             Ok(open) => {
-                self.index().opened(&record.id, Arc::new(open));
+                self.index().opened(&record.id, open);
                 tracing::info!(data_key = id, sealer = record.sealer, "data key opened");
             }
             Err(error) => {
@@ -65,7 +69,7 @@ impl KeyLoader {
     }
 
     /// Loads the waiting keys whose data key is open into the keyring.
-    async fn drain(&self) {
+    async fn drain(self: &Arc<Self>) {
         loop {
             let ids = self.index().to_drain();
             if ids.is_empty() {
@@ -80,11 +84,13 @@ impl KeyLoader {
         }
     }
 
-    fn drain_some(&self, id: &[u8; 16]) {
+    fn drain_some(self: &Arc<Self>, id: &[u8; 16]) {
         let mut index = self.index();
         let Some(data_key) = index.open(id) else { return };
+        let keys = index.take_waiting(id, KEYS_PER_LOCK);
+        let OpenDataKey::Here(data_key) = data_key else { return self.send(&mut index, keys) };
         let cipher = data_key.cipher();
-        for sealed in index.take_waiting(id, KEYS_PER_LOCK) {
+        for sealed in keys {
             let opened = unseal_with(&cipher, &data_key, &self.cluster_id, &sealed);
             self.hold(&mut index, &sealed, opened);
         }

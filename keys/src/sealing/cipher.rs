@@ -15,12 +15,12 @@ const SECRET_BYTES: usize = 32;
 pub(crate) struct Cipher(Aes256Gcm);
 
 impl Cipher {
-    pub(super) fn new(key: &[u8; 32]) -> Self {
+    pub(crate) fn new(key: &[u8; 32]) -> Self {
         let key: &Key<Aes256Gcm> = key.into();
         Self(Aes256Gcm::new(key))
     }
 
-    pub(super) fn encrypt(
+    pub(crate) fn encrypt(
         &self,
         context: &[u8],
         secret: &[u8; SECRET_BYTES],
@@ -37,7 +37,7 @@ impl Cipher {
     }
 
     /// Returns the secret, or `None` if key, nonce, context and ciphertext do not belong together.
-    pub(super) fn decrypt(
+    pub(crate) fn decrypt(
         &self,
         nonce: &[u8; NONCE_BYTES],
         context: &[u8],

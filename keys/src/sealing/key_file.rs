@@ -27,6 +27,11 @@ pub enum KeyFileError {
 }
 
 impl KeyFileError {
+    pub(super) fn changed(path: &Path) -> Self {
+        let path = path.display();
+        Self::Unusable(format!("{path} holds another key than when this node started; keep a copy of the old one"))
+    }
+
     fn invalid(path: &Path, problem: &str) -> Self {
         Self::Unusable(format!("the key file {} {problem}", path.display()))
     }

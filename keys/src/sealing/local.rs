@@ -1,36 +1,22 @@
 //! The local sealer: wraps data keys under a key file or passphrase that the operator puts on every node.
 //!
-//! Previous files only unwrap. Wrapped form, version 1, 85 bytes: version (1), fingerprint of the key file (8), cluster
-//! id (16), nonce (12), encrypted data key (32), tag (16). Fingerprint and cluster id are authenticated but not
-//! encrypted, to tell a wrong file or cluster from damage.
+//! Previous files only unwrap.
 
 use super::PlainDataKey;
-use super::cipher::{self, CIPHERTEXT_BYTES, Cipher, NONCE_BYTES};
 use super::key_file::{self, KeyFileError};
+use super::master_key::{self, Fingerprint, LOCAL_SEALER, MasterKey};
 use super::passphrase::{self, PASSPHRASE_MEMORY_BYTES, Passphrase};
-use super::record::{self, UnwrapError};
+use super::record::UnwrapError;
 use super::sealer::{Sealer, SealerError};
 use crate::keystore::{MemoryLimit, SPARE_BYTES};
 use crate::locked::{Arena, Slot};
-use crate::random::random;
 use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
 use futures::future::BoxFuture;
-use sha2::{Digest, Sha256};
 use std::fmt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use zeroize::{Zeroize, Zeroizing};
-
-/// Name of this sealer in [`DataKey::sealer`].
-pub const LOCAL_SEALER: &str = "local";
-
-const WRAPPED_VERSION: u8 = 1;
-const FINGERPRINT_BYTES: usize = 8;
-const WRAPPED_BYTES: usize = 1 + FINGERPRINT_BYTES + ClusterId::LENGTH + NONCE_BYTES + CIPHERTEXT_BYTES;
-const DATA_KEY_LABEL: &[u8; 18] = b"consigner data key";
-const CONTEXT_BYTES: usize = 18 + 1 + FINGERPRINT_BYTES + ClusterId::LENGTH + 16;
 
 /// Wraps and opens data keys under a key file or a passphrase.
 pub struct LocalSealer {
@@ -52,11 +38,6 @@ struct DerivedKeys {
     is_plain: bool,
     /// The keys of its other variants, derived when no known key fits a data key.
     others: Vec<OnceLock<MasterKey>>,
-}
-
-struct MasterKey {
-    key: Slot,
-    fingerprint: [u8; FINGERPRINT_BYTES],
 }
 
 impl LocalSealer {
@@ -112,38 +93,40 @@ impl LocalSealer {
     /// Names the key file without revealing it, for `doctor` and for comparing nodes.
     #[must_use]
     pub fn fingerprint(&self) -> String {
-        hex::encode(self.current.key.fingerprint)
+        hex::encode(self.current.key.fingerprint())
     }
 
     /// Makes a random data key for a cluster: wrapped for the replicated state, and open for use.
     pub fn new_data_key(&self, cluster_id: &ClusterId) -> Result<(DataKey, PlainDataKey), Error> {
-        let id: [u8; 16] = random()?;
-        let secret = Zeroizing::new(random::<32>()?);
-        let master = &self.current.key;
-        let (nonce, ciphertext) = master.cipher().encrypt(&master.context(cluster_id, &id), &secret)?;
-        let mut wrapped = vec![0_u8; WRAPPED_BYTES];
-        cipher::concatenate(
-            &mut wrapped,
-            &[&[WRAPPED_VERSION], &master.fingerprint, cluster_id.as_bytes(), &nonce, &ciphertext],
-        );
-        let data_key = DataKey { id, sealer: LOCAL_SEALER.to_owned(), wrapped };
-        Ok((data_key, PlainDataKey::new(id, *cluster_id, &secret)))
+        self.current.key.new_data_key(cluster_id)
     }
 
     /// Opens a wrapped data key of a cluster.
     pub fn unwrap_data_key(&self, data_key: &DataKey, cluster_id: &ClusterId) -> Result<PlainDataKey, UnwrapError> {
-        let id = data_key.id;
-        let wrapped = Wrapped::parse(data_key)?;
-        let (_, master) = self.master_key(&wrapped.fingerprint).ok_or_else(|| UnwrapError::OtherKeyFile {
-            data_key: id,
-            wrapped: hex::encode(wrapped.fingerprint),
+        let fingerprint = MasterKey::fingerprint_in(data_key)?;
+        let (_, master) = self.master_key(&fingerprint).ok_or_else(|| UnwrapError::OtherKeyFile {
+            data_key: data_key.id,
+            wrapped: hex::encode(fingerprint),
             own: self.fingerprint(),
         })?;
-        record::check_cluster(data_key, wrapped.cluster_id, *cluster_id)?;
-        let context = master.context(cluster_id, &id);
-        let secret = master.cipher().decrypt(&wrapped.nonce, &context, &wrapped.ciphertext);
-        let secret = secret.ok_or(UnwrapError::Altered { data_key: id })?;
-        Ok(PlainDataKey::new(id, *cluster_id, &secret))
+        master.unwrap(data_key, cluster_id)
+    }
+
+    /// The master key that opens a data key, or the current one. Blocks while it tries variants of a passphrase.
+    pub(super) fn key_for(&self, wanted: Option<&Fingerprint>) -> Option<&MasterKey> {
+        let Some(wanted) = wanted else { return Some(&self.current.key) };
+        self.files().take_while(|_| self.master_key(wanted).is_none()).for_each(|file| file.search(wanted));
+        Some(self.master_key(wanted)?.1)
+    }
+
+    /// Whether the current file has this master key, in any variant that is known.
+    pub(super) fn is_current_key(&self, fingerprint: &Fingerprint) -> bool {
+        self.master_key(fingerprint).is_some_and(|(file, _)| Arc::ptr_eq(file, &self.current))
+    }
+
+    /// Each file, and the fingerprint of its key; the current one first.
+    pub(super) fn fingerprints(&self) -> Vec<(PathBuf, Fingerprint)> {
+        self.files().map(|file| (file.path.clone(), file.key.fingerprint())).collect()
     }
 
     fn files(&self) -> impl Iterator<Item = &Arc<MasterFile>> {
@@ -152,15 +135,15 @@ impl LocalSealer {
 
     /// Every file's own key comes before any variant, so that `rewrap` moves from a file with a byte-order mark to a
     /// plain one.
-    fn master_key(&self, fingerprint: &[u8; FINGERPRINT_BYTES]) -> Option<(&Arc<MasterFile>, &MasterKey)> {
+    fn master_key(&self, fingerprint: &Fingerprint) -> Option<(&Arc<MasterFile>, &MasterKey)> {
         let own = self.files().map(|file| (file, &file.key));
         let others = self.files().flat_map(|file| file.other_keys().map(move |key| (file, key)));
-        own.chain(others).find(|(_, key)| key.fingerprint == *fingerprint)
+        own.chain(others).find(|(_, key)| key.fingerprint() == *fingerprint)
     }
 
     /// Tries the other variants of the passphrases for a data key that no known master key fits.
     async fn search(&self, data_key: &DataKey) {
-        let Ok(Wrapped { fingerprint, .. }) = Wrapped::parse(data_key) else { return };
+        let Ok(fingerprint) = MasterKey::fingerprint_in(data_key) else { return };
         for file in self.files().filter(|file| file.passphrase.is_some()) {
             if self.master_key(&fingerprint).is_none() {
                 let file = Arc::clone(file);
@@ -180,7 +163,7 @@ impl MasterFile {
     }
 
     /// Stretches one variant after the other until one fits, each at most once in the life of the process.
-    fn search(&self, fingerprint: &[u8; FINGERPRINT_BYTES]) {
+    fn search(&self, fingerprint: &Fingerprint) {
         let Some(DerivedKeys { cluster_id, digest, others, .. }) = &self.passphrase else { return };
         // A file that is gone or changed is reported by `check`.
         let Some(passphrase) = Passphrase::read(&self.path).ok().filter(|now| now.digest() == digest.read()) else {
@@ -194,7 +177,8 @@ impl MasterFile {
             return;
         }
         for ((variant, bytes), other) in passphrase.variants.iter().skip(1).zip(others) {
-            if other.get_or_init(|| MasterKey::new(&passphrase::key_of(bytes, cluster_id))).fingerprint == *fingerprint
+            if other.get_or_init(|| MasterKey::new(&passphrase::key_of(bytes, cluster_id))).fingerprint()
+                == *fingerprint
             {
                 tracing::warn!(%file, "a data key opens with {variant}");
                 return;
@@ -205,34 +189,9 @@ impl MasterFile {
     fn check(&self) -> Result<(), KeyFileError> {
         let is_same = match &self.passphrase {
             Some(derived) => Passphrase::read(&self.path)?.digest() == derived.digest.read(),
-            None => fingerprint(&*key_file::read(&self.path)?) == self.key.fingerprint,
+            None => master_key::fingerprint(&*key_file::read(&self.path)?) == self.key.fingerprint(),
         };
-        if is_same {
-            return Ok(());
-        }
-        let path = self.path.display();
-        Err(KeyFileError::Unusable(format!(
-            "{path} holds another key than when this node started; keep a copy of the old one"
-        )))
-    }
-}
-
-impl MasterKey {
-    fn new(key: &[u8; 32]) -> Self {
-        Self { key: Arena::new().store(key), fingerprint: fingerprint(key) }
-    }
-
-    fn cipher(&self) -> Cipher {
-        Cipher::new(&self.key.read())
-    }
-
-    /// Associated data of a wrapped data key; all parts have fixed lengths.
-    fn context(&self, cluster_id: &ClusterId, data_key: &[u8; 16]) -> [u8; CONTEXT_BYTES] {
-        let mut context = [0_u8; CONTEXT_BYTES];
-        let parts: [&[u8]; 5] =
-            [DATA_KEY_LABEL, &[WRAPPED_VERSION], &self.fingerprint, cluster_id.as_bytes(), data_key];
-        cipher::concatenate(&mut context, &parts);
-        context
+        if is_same { Ok(()) } else { Err(KeyFileError::changed(&self.path)) }
     }
 }
 
@@ -252,15 +211,14 @@ impl Sealer for LocalSealer {
     }
 
     fn check_files(&self, only_for: Option<&DataKey>) -> Result<(), KeyFileError> {
-        match only_for.and_then(|data_key| Wrapped::parse(data_key).ok()) {
-            Some(wrapped) => self.master_key(&wrapped.fingerprint).map_or(Ok(()), |(file, _)| file.check()),
+        match only_for.and_then(|data_key| MasterKey::fingerprint_in(data_key).ok()) {
+            Some(fingerprint) => self.master_key(&fingerprint).map_or(Ok(()), |(file, _)| file.check()),
             None => self.files().try_for_each(|file| file.check()),
         }
     }
 
     fn is_current(&self, data_key: &DataKey) -> bool {
-        let found = Wrapped::parse(data_key).ok().and_then(|wrapped| self.master_key(&wrapped.fingerprint));
-        found.is_some_and(|(file, _)| Arc::ptr_eq(file, &self.current))
+        MasterKey::fingerprint_in(data_key).is_ok_and(|fingerprint| self.is_current_key(&fingerprint))
     }
 
     fn generate<'a>(
@@ -286,37 +244,4 @@ impl fmt::Debug for LocalSealer {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(formatter, "LocalSealer(fingerprint {})", self.fingerprint())
     }
-}
-
-/// The parts of [`DataKey::wrapped`].
-struct Wrapped {
-    fingerprint: [u8; FINGERPRINT_BYTES],
-    cluster_id: ClusterId,
-    nonce: [u8; NONCE_BYTES],
-    ciphertext: [u8; CIPHERTEXT_BYTES],
-}
-
-impl Wrapped {
-    fn parse(data_key: &DataKey) -> Result<Self, UnwrapError> {
-        let body = record::body(data_key, LOCAL_SEALER, WRAPPED_VERSION)?;
-        Self::split(body).ok_or_else(|| record::malformed(data_key))
-    }
-
-    fn split(bytes: &[u8]) -> Option<Self> {
-        let (fingerprint, bytes) = bytes.split_first_chunk()?;
-        let (cluster_id, bytes) = bytes.split_first_chunk()?;
-        let (nonce, bytes) = bytes.split_first_chunk()?;
-        let ciphertext = bytes.try_into().ok()?;
-        Some(Self { fingerprint: *fingerprint, cluster_id: ClusterId(*cluster_id), nonce: *nonce, ciphertext })
-    }
-}
-
-/// One-way and short: eight bytes of a hash of 32 random bytes reveal nothing about them.
-fn fingerprint(key: &[u8; 32]) -> [u8; FINGERPRINT_BYTES] {
-    let mut hash: [u8; 32] =
-        Sha256::new().chain_update(b"consigner key file fingerprint").chain_update(key).finalize().into();
-    let mut fingerprint = [0_u8; FINGERPRINT_BYTES];
-    cipher::concatenate(&mut fingerprint, &[&hash[..FINGERPRINT_BYTES]]);
-    hash.zeroize();
-    fingerprint
 }

@@ -8,7 +8,9 @@
 mod aws_kms;
 mod cipher;
 mod key_file;
+mod keyholder;
 mod local;
+mod master_key;
 mod passphrase;
 mod record;
 mod sealer;
@@ -29,7 +31,9 @@ use consigner_base::error::{Context as _, Error};
 use consigner_rules::command::SealedKey;
 use consigner_rules::primitives::{ClusterId, PublicKey};
 pub use key_file::KeyFileError;
-pub use local::{LOCAL_SEALER, LocalSealer};
+pub use keyholder::{KeyholderSealer, ReadLocalSealer};
+pub use local::LocalSealer;
+pub use master_key::{Fingerprint, LOCAL_SEALER, MasterKey};
 pub use passphrase::PASSPHRASE_MEMORY_BYTES;
 pub use record::UnwrapError;
 pub use sealer::{Sealer, SealerError, Sealers};
@@ -37,6 +41,7 @@ use std::fmt;
 use std::sync::atomic::{AtomicU64, Ordering};
 #[cfg(feature = "vault")]
 pub use vault_transit::{VAULT_TRANSIT_SEALER, VaultTransitSealer};
+use zeroize::Zeroizing;
 
 /// Layout of associated data and ciphertext that this version writes and the only one that it reads.
 pub const SEALED_KEY_FORMAT: u8 = 1;
@@ -58,7 +63,9 @@ pub struct PlainDataKey {
 }
 
 impl PlainDataKey {
-    pub(crate) fn new(id: [u8; 16], cluster_id: ClusterId, secret: &[u8; 32]) -> Self {
+    /// Copies the secret into locked memory.
+    #[must_use]
+    pub fn new(id: [u8; 16], cluster_id: ClusterId, secret: &[u8; 32]) -> Self {
         Self { id, cluster_id, secret: Arena::new().store(secret), seals: AtomicU64::new(0) }
     }
 
@@ -72,6 +79,10 @@ impl PlainDataKey {
     #[must_use]
     pub const fn cluster_id(&self) -> &ClusterId {
         &self.cluster_id
+    }
+
+    pub(crate) fn secret(&self) -> Zeroizing<[u8; 32]> {
+        self.secret.read()
     }
 
     /// Expands the key once; worth keeping while many records are opened, and erased when dropped.
@@ -145,7 +156,7 @@ pub(crate) fn missing_data_key(sealed: &SealedKey) -> Error {
 }
 
 /// Moves a key to another data key, each in its own cluster. The new record is verified, as the old one will be lost.
-pub(crate) fn reseal(sealed: &SealedKey, from: &PlainDataKey, to: &PlainDataKey) -> Result<SealedKey, Error> {
+pub fn reseal(sealed: &SealedKey, from: &PlainDataKey, to: &PlainDataKey) -> Result<SealedKey, Error> {
     let public_key = sealed.public_key;
     let secret = unseal(from, &from.cluster_id, sealed)?;
     let resealed =

@@ -3,6 +3,8 @@
 //! All configured sealers unwrap; only the one in use wraps. A wrapped data key is bound to its cluster and its own id.
 
 use super::{KeyFileError, PlainDataKey, UnwrapError};
+use crate::keyholder::{DataKeySecret, Keyholder, KeyholderError, Parcel};
+use crate::memory::scrubbed;
 use crate::remote::CallError;
 use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
@@ -50,6 +52,30 @@ pub trait Sealer: Send + Sync {
         data_key: &'a DataKey,
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<PlainDataKey, SealerError>>;
+
+    /// Makes a data key that [`open_in`](Self::open_in) opens.
+    fn generate_for<'a>(
+        &'a self,
+        _keyholder: &'a Keyholder,
+        cluster_id: &'a ClusterId,
+    ) -> BoxFuture<'a, Result<DataKey, SealerError>> {
+        Box::pin(async move { Ok(self.generate(cluster_id).await?.0) })
+    }
+
+    /// Opens a data key in a keyholder. Unless the sealer has a better way, it passes through this process.
+    fn open_in<'a>(
+        &'a self,
+        keyholder: &'a Keyholder,
+        data_key: &'a DataKey,
+        cluster_id: &'a ClusterId,
+    ) -> BoxFuture<'a, Result<(), SealerError>> {
+        Box::pin(async move {
+            let plain = self.unwrap(data_key, cluster_id).await?;
+            let recipient = keyholder.recipient()?;
+            let parcel = scrubbed(move || Parcel::of_data_key(&plain, &recipient)).map_err(SealerError::Config)?;
+            Ok(keyholder.open_data_key(*cluster_id, data_key.id, DataKeySecret::Parcel(parcel)).await?)
+        })
+    }
 }
 
 /// Why a data key could not be made or opened. Names calls and keys, never secrets.
@@ -67,6 +93,9 @@ pub enum SealerError {
     /// A call to the service failed.
     #[error(transparent)]
     Call(#[from] CallError),
+    /// The keyholder is gone, or refuses.
+    #[error(transparent)]
+    Keyholder(#[from] KeyholderError),
 }
 
 impl SealerError {
@@ -76,7 +105,7 @@ impl SealerError {
     pub const fn is_transient(&self) -> bool {
         match self {
             Self::Record(_) | Self::Config(_) => false,
-            Self::NewDataKey(_) => true,
+            Self::NewDataKey(_) | Self::Keyholder(_) => true,
             Self::Call(error) => error.failure.is_transient(),
         }
     }

@@ -1,0 +1,58 @@
+//! Frames: a length (4 bytes, big endian) and that many bytes of numbered requests or replies, in the format of
+//! [`codec`]. A frame takes whatever is waiting, so a busy connection needs few system calls.
+
+use super::Refusal;
+use consigner_rules::codec;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::io;
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+
+/// The most requests or replies in a frame.
+pub const ITEMS_MAX: usize = 64;
+
+/// Room for [`ITEMS_MAX`] of the largest request, 256 keys to hold.
+const BYTES_MAX: usize = 4 << 20;
+
+/// Reads a frame; `None` if the connection ended between two.
+pub async fn read<T: DeserializeOwned>(from: &mut (impl AsyncRead + Unpin)) -> Result<Option<Vec<(u64, T)>>, Refusal> {
+    let mut length = [0; 4];
+    let Ok(begun @ 1..) = from.read(&mut length).await else { return Ok(None) };
+    from.read_exact(&mut length[begun..]).await.map_err(|_| Refusal::TruncatedFrame)?;
+    let length = usize::try_from(u32::from_be_bytes(length)).ok().filter(|length| *length <= BYTES_MAX);
+    let mut bytes = vec![0; length.ok_or(Refusal::MalformedFrame)?];
+    from.read_exact(&mut bytes).await.map_err(|_| Refusal::TruncatedFrame)?;
+    let items = codec::decode::<Vec<_>>(&bytes).ok().filter(|items| items.len() <= ITEMS_MAX);
+    items.map(Some).ok_or(Refusal::MalformedFrame)
+}
+
+/// Writes a frame of at most [`ITEMS_MAX`] items.
+pub async fn write<T: Serialize>(to: &mut (impl AsyncWrite + Unpin), items: &[(u64, T)]) -> io::Result<()> {
+    let bytes = codec::encode(&items);
+    let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
+    // In one piece, so that it is one TLS record.
+    to.write_all(&[&length.to_be_bytes(), bytes.as_slice()].concat()).await?;
+    to.flush().await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_frame_is_whole_or_refused() {
+        let items = vec![(1, 7_u32), (2, 70_000)];
+        let mut bytes = Vec::new();
+        write(&mut bytes, &items).await.unwrap();
+        assert_eq!(read(&mut bytes.as_slice()).await, Ok(Some(items)));
+        assert_eq!(read::<u32>(&mut &bytes[..0]).await, Ok(None));
+        for length in 1..bytes.len() {
+            assert_eq!(read::<u32>(&mut &bytes[..length]).await, Err(Refusal::TruncatedFrame), "{length}");
+        }
+        assert_eq!(read::<bool>(&mut bytes.as_slice()).await, Err(Refusal::MalformedFrame));
+        assert_eq!(read::<u32>(&mut [0xff; 4].as_slice()).await, Err(Refusal::MalformedFrame));
+        let mut crowded = Vec::new();
+        write(&mut crowded, &[(1, 7_u32); ITEMS_MAX + 1]).await.unwrap();
+        assert_eq!(read::<u32>(&mut crowded.as_slice()).await, Err(Refusal::MalformedFrame));
+    }
+}

@@ -1,0 +1,138 @@
+//! A secret, encrypted so that only one keyholder can open it, and only as what it is.
+//!
+//! X25519 with a key for this parcel alone, SHA-256 over the shared secret and both public keys, AES-256-GCM. A parcel
+//! does not tell who sent it.
+
+use crate::bls::SecretKey;
+use crate::sealing::{Cipher, MasterKey, PlainDataKey};
+use aws_lc_rs::agreement::{PrivateKey, UnparsedPublicKey, X25519, agree};
+use consigner_base::error::{Context as _, Result};
+use consigner_rules::primitives::ClusterId;
+use consigner_rules::{PublicKey, Root};
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use zeroize::Zeroizing;
+
+const MASTER_KEY: &[u8] = b"master key";
+
+/// The public key that parcels are encrypted to.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Recipient(pub Root);
+
+/// An encrypted secret: the sender's public key (32), nonce (12), secret (32), tag (16).
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Parcel(#[serde(with = "serde_bytes")] pub Vec<u8>);
+
+impl Parcel {
+    /// Encrypts the secret key of this validator.
+    pub fn of_secret(public_key: &PublicKey, secret: &SecretKey, to: &Recipient) -> Result<Self> {
+        Self::new(&validator_context(public_key), &secret.to_bytes(), to)
+    }
+
+    /// Encrypts a data key.
+    pub fn of_data_key(data_key: &PlainDataKey, to: &Recipient) -> Result<Self> {
+        Self::new(&data_key_context(data_key.cluster_id(), data_key.id()), &data_key.secret(), to)
+    }
+
+    /// Encrypts a master key.
+    pub fn of_master_key(master_key: &MasterKey, to: &Recipient) -> Result<Self> {
+        Self::new(MASTER_KEY, &master_key.secret(), to)
+    }
+
+    fn new(context: &[u8], secret: &[u8; 32], to: &Recipient) -> Result<Self> {
+        let sender = ParcelKey::generate()?;
+        let cipher = sender.cipher(to, [&sender.public, to]).context("the keyholder's public key is not valid")?;
+        let (nonce, ciphertext) = cipher.encrypt(context, secret)?;
+        Ok(Self([sender.public.0.0.as_slice(), &nonce, &ciphertext].concat()))
+    }
+}
+
+/// The private key of a [`Recipient`].
+pub struct ParcelKey {
+    private: PrivateKey,
+    public: Recipient,
+}
+
+impl ParcelKey {
+    /// Makes a random key.
+    pub fn generate() -> Result<Self> {
+        let private = PrivateKey::generate(&X25519).context("no X25519 key can be made")?;
+        let public = Recipient(Root(private.compute_public_key()?.as_ref().try_into()?));
+        Ok(Self { private, public })
+    }
+
+    /// Its public key.
+    #[must_use]
+    pub const fn recipient(&self) -> Recipient {
+        self.public
+    }
+
+    /// Opens [`Parcel::of_secret`]. The secret need not belong to the public key that the sender named.
+    #[must_use]
+    pub fn open_secret(&self, public_key: &PublicKey, parcel: &Parcel) -> Option<SecretKey> {
+        SecretKey::from_bytes(&*self.open(&validator_context(public_key), parcel)?).ok()
+    }
+
+    /// Opens [`Parcel::of_data_key`].
+    #[must_use]
+    pub fn open_data_key(&self, cluster_id: ClusterId, id: [u8; 16], parcel: &Parcel) -> Option<PlainDataKey> {
+        Some(PlainDataKey::new(id, cluster_id, &*self.open(&data_key_context(&cluster_id, &id), parcel)?))
+    }
+
+    /// Opens [`Parcel::of_master_key`].
+    #[must_use]
+    pub fn open_master_key(&self, parcel: &Parcel) -> Option<MasterKey> {
+        Some(MasterKey::new(&*self.open(MASTER_KEY, parcel)?))
+    }
+
+    fn open(&self, context: &[u8], parcel: &Parcel) -> Option<Zeroizing<[u8; 32]>> {
+        let (sender, rest) = parcel.0.split_first_chunk()?;
+        let (nonce, ciphertext) = rest.split_first_chunk()?;
+        let sender = Recipient(Root(*sender));
+        self.cipher(&sender, [&sender, &self.public])?.decrypt(nonce, context, ciphertext.try_into().ok()?)
+    }
+
+    fn cipher(&self, other: &Recipient, [sender, recipient]: [&Recipient; 2]) -> Option<Cipher> {
+        let derive = |shared: &[u8]| {
+            let hash = Sha256::new().chain_update(b"consigner parcel").chain_update(shared);
+            let key = Zeroizing::new(hash.chain_update(sender.0.0).chain_update(recipient.0.0).finalize().into());
+            Ok(Cipher::new(&key))
+        };
+        agree(&self.private, UnparsedPublicKey::new(&X25519, other.0.0), (), derive).ok()
+    }
+}
+
+fn validator_context(public_key: &PublicKey) -> Vec<u8> {
+    [b"validator key".as_slice(), public_key.as_bytes()].concat()
+}
+
+fn data_key_context(cluster_id: &ClusterId, id: &[u8; 16]) -> Vec<u8> {
+    [b"data key".as_slice(), cluster_id.as_bytes(), id].concat()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::development::interop_secret;
+
+    #[test]
+    fn a_parcel_opens_for_its_recipient_as_what_it_is_and_unaltered() {
+        let key = ParcelKey::generate().unwrap();
+        let secret = interop_secret(0);
+        let name = secret.public_key();
+        let parcel = Parcel::of_secret(&name, &secret, &key.recipient()).unwrap();
+        assert_eq!(key.open_secret(&name, &parcel).unwrap().public_key(), name);
+        assert!(ParcelKey::generate().unwrap().open_secret(&name, &parcel).is_none());
+        assert!(key.open_secret(&interop_secret(1).public_key(), &parcel).is_none());
+        assert!(key.open_master_key(&parcel).is_none());
+        assert!(key.open_data_key(ClusterId([0; 16]), [0; 16], &parcel).is_none());
+        for position in 0..parcel.0.len() {
+            let mut altered = parcel.clone();
+            altered.0[position] ^= 0x80;
+            assert!(key.open_secret(&name, &altered).is_none(), "{position}");
+            assert!(key.open_secret(&name, &Parcel(parcel.0[..position].to_vec())).is_none());
+        }
+        // A point of small order would make the shared secret public.
+        assert!(Parcel::of_secret(&name, &secret, &Recipient(Root([0; 32]))).is_err());
+    }
+}

@@ -1,0 +1,146 @@
+//! Requests and their answers. They begin in the order of their frames and may end in any. No secret is in the clear.
+//!
+//! Keys and data keys stay in the keyholder as long as the connection; master keys as long as the keyholder runs.
+
+use super::{Parcel, Recipient, Refusal};
+use crate::keyring::SignPriority;
+use crate::sealing::Fingerprint;
+use consigner_rules::command::{DataKey, SealedKey};
+use consigner_rules::primitives::ClusterId;
+use consigner_rules::{PublicKey, Root, Signable, Signature};
+use serde::{Deserialize, Serialize};
+use serde_bytes::ByteBuf;
+
+/// What a node asks of its keyholder.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum Request {
+    /// Its [`Identity`], attested for this nonce.
+    Attest(Root),
+    /// Its [`Status`], once the watermarks are on disk.
+    Status,
+    /// Take a master key of the local sealer.
+    Unlock(Parcel),
+    /// Make a data key for a cluster under this master key, or under its own.
+    NewDataKey(ClusterId, Option<Fingerprint>),
+    /// Open the data key of this cluster and id.
+    OpenDataKey(ClusterId, [u8; 16], DataKeySecret),
+    /// Close all data keys but these.
+    KeepDataKeys(Vec<[u8; 16]>),
+    /// Unseal these keys and sign with them from now on.
+    Hold(Vec<SealedKey>),
+    /// Erase a key; answered when its signing calls have ended.
+    Release(PublicKey),
+    /// Sign a message.
+    Sign(SignRequest),
+    /// Seal the secret of this validator under a data key.
+    Seal([u8; 16], PublicKey, Parcel),
+    /// Seal a key under another data key.
+    Reseal([u8; 16], SealedKey),
+    /// Encrypt master keys and data keys for the enclave of this attestation document.
+    HandOver(ByteBuf),
+}
+
+/// How a data key reaches the keyholder.
+#[derive(Debug, Clone, Serialize, Deserialize)]
+pub enum DataKeySecret {
+    /// Wrapped by a master key that the keyholder has.
+    Wrapped(DataKey),
+    /// From the node, or from another enclave.
+    Parcel(Parcel),
+    /// KMS's `CiphertextForRecipient`.
+    Envelope(ByteBuf),
+}
+
+/// A permit, with what its root is made of.
+#[derive(Debug, Clone, Copy, Serialize, Deserialize)]
+pub struct SignRequest {
+    /// The validator.
+    pub public_key: PublicKey,
+    /// The keyholder hashes this itself.
+    pub signable: Signable,
+    /// What the node permits; only compared.
+    pub signing_root: Root,
+    /// Whether the cluster agreed.
+    pub is_agreed: bool,
+    /// Its place in the queue.
+    pub priority: SignPriority,
+}
+
+/// The end of a request.
+pub type Reply = Result<Answer, Refusal>;
+
+/// What a request gives.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Answer {
+    /// Nothing but that it is done.
+    Done,
+    /// For [`Request::Attest`].
+    Identity(Identity),
+    /// For [`Request::Status`].
+    Status(Status),
+    /// For [`Request::NewDataKey`].
+    DataKey(DataKey),
+    /// For [`Request::Hold`]: the keys that do not open.
+    NotHeld(Vec<PublicKey>),
+    /// For [`Request::Sign`].
+    Signature(Signature),
+    /// For [`Request::Seal`] and [`Request::Reseal`].
+    Sealed(SealedKey),
+    /// For [`Request::HandOver`].
+    HandOver(HandOver),
+}
+
+/// The public keys of a keyholder, which are new at each start.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Identity {
+    /// SHA-256 of its TLS key.
+    pub tls_key: Root,
+    /// What secrets are encrypted to.
+    pub recipient: Recipient,
+    /// SHA-256 of the TLS key of the node that it serves.
+    pub node_key: Root,
+    /// An enclave's attestation document, which has the three as its user data.
+    pub document: Option<ByteBuf>,
+}
+
+impl Identity {
+    /// The user data of its attestation document.
+    #[must_use]
+    pub fn user_data(&self) -> Vec<u8> {
+        [self.tls_key.0, self.recipient.0.0, self.node_key.0].concat()
+    }
+
+    /// The identity that a document attests.
+    #[must_use]
+    pub fn from_user_data(user_data: &[u8]) -> Option<Self> {
+        let (&[tls_key, recipient, node_key], []) = user_data.as_chunks() else { return None };
+        let recipient = Recipient(Root(recipient));
+        Some(Self { tls_key: Root(tls_key), recipient, node_key: Root(node_key), document: None })
+    }
+}
+
+/// How a keyholder is doing.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Status {
+    /// Keys that it holds.
+    pub keys: u64,
+    /// Whether they are all in locked memory.
+    pub is_memory_locked: bool,
+    /// Whether the kernel enforces Landlock; seccomp is always on.
+    pub has_landlock: bool,
+    /// The master keys that it has.
+    pub master_keys: Vec<Fingerprint>,
+    /// The one among them that it was started or built with.
+    pub own_master_key: Option<Fingerprint>,
+    /// Connections and frames that it refused since the last status, and how many of each kind.
+    pub refusals: Vec<(Refusal, u64)>,
+}
+
+/// The secrets of one enclave, for another.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct HandOver {
+    /// Master keys of the local sealer.
+    pub master_keys: Vec<Parcel>,
+    /// Data keys, by id.
+    pub data_keys: Vec<([u8; 16], Parcel)>,
+}

@@ -1,0 +1,97 @@
+//! All that a keyholder can complain of. It sends one of these and never text, so no secret can leave it in a message.
+
+use consigner_rules::{PublicKey, Violation};
+use serde::{Deserialize, Serialize};
+
+/// Why the keyholder refuses a request or a connection.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+#[expect(missing_docs, reason = "the messages say it")]
+pub enum Refusal {
+    #[error("a connection to the keyholder did not complete its TLS handshake")]
+    Handshake,
+    #[error(
+        "the keyholder serves another node key, the first that it saw; restart it if this node's data directory is new, \
+         and otherwise find out who connects to it"
+    )]
+    ForeignNode,
+    #[error("a frame between node and keyholder ended before its length")]
+    TruncatedFrame,
+    #[error("a frame between node and keyholder cannot be read; run the same version of both")]
+    MalformedFrame,
+    #[error("the keyholder's own watermarks of {0} forbid what the cluster allowed: {1}")]
+    Slashable(PublicKey, Violation),
+    #[error("the keyholder was asked for a block, attestation or exit of {0} on the path without agreement")]
+    NotAgreed(PublicKey),
+    #[error("the keyholder was asked to sign for {0} a message that does not have the permitted root or domain")]
+    WrongRoot(PublicKey),
+    #[error("the unsealed secret does not belong to {0}; import the key again")]
+    Mismatch(PublicKey),
+    #[error("the keyholder does not hold the key")]
+    UnknownKey,
+    #[error("the keyholder has no room for the request; try again")]
+    Overloaded,
+    #[error(
+        "the keyholder does not have the key file: run `consigner keyholder unlock`, or set keys.sealer.local.key-file"
+    )]
+    NoMasterKey,
+    #[error("data key {} is not open in the keyholder", hex::encode(.0))]
+    DataKeyClosed([u8; 16]),
+    #[error(
+        "the keyholder seals keys only under the master key that it was started or built with; make that one \
+         keys.sealer.use, then run `consigner keys rewrap`"
+    )]
+    ForeignMasterKey,
+    #[error("a key does not open in the keyholder: it was altered, or is another cluster's")]
+    Damaged,
+    #[error("a secret was encrypted for another keyholder, or for this one before its restart; send it again")]
+    OtherRecipient,
+    #[error("the keyholder cannot attest itself: it runs in no enclave, or its security module fails")]
+    NoAttestation,
+    #[error("no keys for an enclave whose attestation document is not signed by the root of trust")]
+    UntrustedDocument,
+    #[error("no keys for an enclave whose attestation document is old")]
+    OldDocument,
+    #[error("no keys for a debug enclave, whose memory its host can read")]
+    DebugEnclave,
+    #[error("no keys for an enclave that has neither the same image (PCR0) nor the same signer (PCR8)")]
+    WrongMeasurement,
+    #[error("the keyholder has no random bytes, or a data key has sealed as many keys as it may")]
+    Failed,
+}
+
+impl Refusal {
+    /// Its name in metrics; `None` for what happens in the ordinary course of things.
+    #[must_use]
+    pub const fn label(&self) -> Option<&'static str> {
+        Some(match self {
+            Self::UnknownKey | Self::Overloaded | Self::NoMasterKey | Self::DataKeyClosed(_) | Self::OtherRecipient => {
+                return None;
+            }
+            Self::Handshake => "handshake",
+            Self::ForeignNode => "foreign_node",
+            Self::TruncatedFrame => "truncated_frame",
+            Self::MalformedFrame => "malformed_frame",
+            Self::Slashable(..) => "slashable",
+            Self::NotAgreed(_) => "not_agreed",
+            Self::WrongRoot(_) => "wrong_root",
+            Self::Mismatch(_) | Self::Damaged => "damaged_key",
+            Self::ForeignMasterKey => "foreign_master_key",
+            Self::NoAttestation => "no_attestation",
+            Self::UntrustedDocument => "untrusted_document",
+            Self::OldDocument => "old_document",
+            Self::DebugEnclave => "debug_enclave",
+            Self::WrongMeasurement => "wrong_measurement",
+            Self::Failed => "failed",
+        })
+    }
+
+    /// The validator, if it is about one.
+    #[must_use]
+    pub const fn key(&self) -> Option<&PublicKey> {
+        if let Self::Slashable(key, _) | Self::NotAgreed(key) | Self::WrongRoot(key) | Self::Mismatch(key) = self {
+            Some(key)
+        } else {
+            None
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! The loader's part when the keys are in a keyholder.
+//!
+//! A key counts as held from the moment it is sent: requests keep their order, so no signature overtakes it.
+
+use super::index::{DataKeyIndex, OpenDataKey};
+use super::{KeyLoader, KeyLoaderError};
+use crate::bls::SecretKey;
+use crate::keyholder::{Answer, DataKeySecret, HandOver, Identity, KeyholderError, Parcel, Refusal, Request};
+use crate::memory::scrubbed;
+use consigner_base::error::Error;
+use consigner_rules::PublicKey;
+use consigner_rules::command::SealedKey;
+use std::sync::Arc;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::runtime::Handle;
+use tokio::time::Instant;
+
+impl KeyLoader {
+    /// Keeps the keys in the keyholder at the other end of `stream` until the connection ends, and returns why it did.
+    /// All keys are closed then.
+    pub async fn use_keyholder(&self, stream: impl AsyncRead + AsyncWrite, identity: Identity) -> String {
+        let Some(keyholder) = self.keyring.keyholder() else { return "the keys are in this process".to_owned() };
+        let connection = keyholder.connect(stream, identity);
+        self.retry();
+        let why = connection.await;
+        let mut index = self.index();
+        self.keyring.public_keys().iter().for_each(|public_key| self.keyring.note_lost(public_key));
+        index.close_all();
+        drop(index);
+        self.changed.send_replace(());
+        why
+    }
+
+    /// Passes on a master key that was encrypted for the keyholder, and opens what waits for it.
+    pub async fn unlock(&self, master_key: Parcel) -> Result<(), KeyholderError> {
+        self.ask(Request::Unlock(master_key)).await?;
+        self.retry();
+        Ok(())
+    }
+
+    /// Passes on what another enclave has encrypted for this one.
+    pub async fn take_over(&self, HandOver { master_keys, data_keys }: HandOver) -> Result<(), KeyholderError> {
+        let restarts = self.index().restarts;
+        for master_key in master_keys {
+            self.unlock(master_key).await?;
+        }
+        for (id, parcel) in data_keys {
+            let is_wanted = self.index().ids().contains(&id) && !self.is_open(&id);
+            if is_wanted {
+                self.ask(Request::OpenDataKey(self.cluster_id, id, DataKeySecret::Parcel(parcel))).await?;
+                self.index().opened(&id, OpenDataKey::InKeyholder(restarts));
+                self.changed.send_replace(());
+            }
+        }
+        Ok(())
+    }
+
+    /// Has the keyholder seal a secret that was encrypted for it. Call it on a blocking thread.
+    pub fn seal_parcel(
+        &self,
+        data_key: &[u8; 16],
+        public_key: PublicKey,
+        secret: Parcel,
+    ) -> Result<SealedKey, KeyLoaderError> {
+        self.sealed(Request::Seal(*data_key, public_key, secret))
+    }
+
+    pub(super) fn seal_in_keyholder(
+        &self,
+        data_key: &[u8; 16],
+        secret: &SecretKey,
+    ) -> Result<SealedKey, KeyLoaderError> {
+        let recipient = self.keyring.keyholder().ok_or(KeyholderError::Gone)?.recipient()?;
+        let (public_key, parcel) = scrubbed(|| {
+            let public_key = secret.public_key();
+            (public_key, Parcel::of_secret(&public_key, secret, &recipient))
+        });
+        self.seal_parcel(data_key, public_key, parcel.map_err(KeyLoaderError::Seal)?)
+    }
+
+    pub(super) fn reseal_in_keyholder(&self, sealed: &SealedKey, to: &[u8; 16]) -> Result<SealedKey, KeyLoaderError> {
+        self.sealed(Request::Reseal(*to, sealed.clone()))
+    }
+
+    /// One key at a time, so that signatures pass between two.
+    fn sealed(&self, request: Request) -> Result<SealedKey, KeyLoaderError> {
+        let Answer::Sealed(sealed) = Handle::current().block_on(self.ask(request))? else {
+            return Err(KeyholderError::Unexpected.into());
+        };
+        Ok(sealed)
+    }
+
+    /// Why the keyholder is not connected, if there is one.
+    pub(super) fn keyholder_trouble(&self) -> Option<String> {
+        self.keyring.keyholder()?.trouble()
+    }
+
+    /// Keeps the record of a key for the keyholder's next start.
+    pub(super) fn remember(&self, index: &mut DataKeyIndex, sealed: &Arc<SealedKey>) {
+        if self.keyring.keyholder().is_some() {
+            index.records.insert(sealed.public_key, Arc::clone(sealed));
+        }
+    }
+
+    /// Has the keyholder close the data keys that the index does not have.
+    pub(super) fn close_removed(&self, index: &DataKeyIndex) {
+        drop(self.ask(Request::KeepDataKeys(index.ids())));
+    }
+
+    /// Sends keys whose data key is open in the keyholder.
+    pub(super) fn send(self: &Arc<Self>, index: &mut DataKeyIndex, keys: Vec<Arc<SealedKey>>) {
+        let answer = self.ask(Request::Hold(keys.iter().map(|sealed| SealedKey::clone(sealed)).collect()));
+        keys.iter().for_each(|sealed| self.keyring.note_held(sealed.public_key));
+        index.unfinished += 1;
+        let restarts = index.restarts;
+        let loader = Arc::clone(self);
+        tokio::spawn(async move {
+            let answer = answer.await;
+            let mut index = loader.index();
+            index.unfinished -= 1;
+            if let Ok(Answer::NotHeld(not_held)) = answer
+                && index.restarts == restarts
+            {
+                let failed = keys.iter().filter(|sealed| not_held.contains(&sealed.public_key));
+                failed.for_each(|sealed| loader.not_held(&mut index, sealed));
+            }
+            drop(index);
+            loader.changed.send_replace(());
+        });
+    }
+
+    fn not_held(&self, index: &mut DataKeyIndex, sealed: &Arc<SealedKey>) {
+        // Otherwise it was deleted or imported again meanwhile.
+        if index.records.get(&sealed.public_key) == Some(sealed) {
+            self.keyring.note_lost(&sealed.public_key);
+            self.hold(index, sealed, Err(Error::new(format!("{}: {}", sealed.public_key, Refusal::Damaged))));
+        }
+    }
+
+    fn retry(&self) {
+        self.index().retry(Instant::now());
+        self.changed.send_replace(());
+    }
+
+    fn ask(&self, request: Request) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
+        let asked = self.keyring.keyholder().map(|keyholder| keyholder.ask(request));
+        async move { asked.ok_or(KeyholderError::Gone)?.await }
+    }
+}
