@@ -18,6 +18,7 @@ mod from_web3signer;
 pub mod health;
 pub mod history;
 pub mod init;
+pub mod keyholder;
 pub mod keys;
 pub mod manual;
 pub mod output;
@@ -77,6 +78,8 @@ pub enum Command {
     Cluster(cluster::ClusterArgs),
     /// Generate, import, list, delete and rewrap keys.
     Keys(Box<keys::KeysArgs>),
+    /// Hold the keys apart from the node, in a sandboxed process or an enclave.
+    Keyholder(Box<keyholder::KeyholderArgs>),
     /// Move signing histories (EIP-3076) out of and into a live cluster.
     History(history::HistoryArgs),
     /// Verify, read and export the archive of signatures, in Postgres or in a node's own files.
@@ -140,6 +143,7 @@ pub fn main() -> ExitCode {
         Command::Dev(args) => blocking(dev::main(args)),
         Command::Cluster(args) => blocking(cluster::main(args)),
         Command::Keys(args) => blocking(keys::main(*args)),
+        Command::Keyholder(args) => keyholder::main(*args),
         Command::History(args) => blocking(history::main(args)),
         Command::Archive(args) => blocking(archive::main(*args)),
         Command::Audit(args) => blocking(audit::main(args)),

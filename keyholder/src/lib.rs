@@ -3,12 +3,28 @@
 pub mod attestation;
 #[cfg(test)]
 mod attestation_tests;
+pub mod connection;
 pub mod enclave;
+pub mod envelope;
 pub mod envelope;
 #[cfg(test)]
 mod envelope_tests;
+#[cfg(test)]
+mod envelope_tests;
+pub mod identity;
 pub mod image;
 pub mod nsm;
 pub mod sandbox;
+mod secrets;
+mod server;
+mod service;
+mod settings;
+pub mod socket;
 #[doc(hidden)]
 pub mod test_nsm;
+pub mod tls;
+mod watermarks;
+
+pub use server::{Parts, serve};
+pub use settings::Settings;
+pub use watermarks::Watermarks;

@@ -150,6 +150,9 @@ impl Config {
             files.add("traces.ca", &traces.ca, Kind::Public);
             files.add("traces.headers-file", &traces.headers_file, SECRET);
         }
+        if let Some(enclave) = self.keys.keyholder.as_ref().and_then(|keyholder| keyholder.enclave.as_ref()) {
+            files.add("keys.keyholder.root-ca", &enclave.root_ca, Kind::Public);
+        }
         if let Some(local) = &self.keys.sealer.local {
             let (key, file) = match &local.secret {
                 LocalSecret::KeyFile(file) => ("keys.sealer.local.key-file", file),

@@ -15,6 +15,7 @@ pub mod files;
 mod form;
 #[cfg(test)]
 mod key_tests;
+pub mod keyholder;
 pub mod keys;
 mod listener;
 #[cfg(test)]

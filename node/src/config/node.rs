@@ -3,6 +3,7 @@
 use super::access::{ApiConfig, AuditConfig, KeyManagerConfig};
 use super::archive::ArchiveConfig;
 use super::error::Problem;
+use super::keyholder::KeyholderConfig;
 use super::keys::NETWORKS;
 use super::listener::{Listener, ListenerName, MetricsConfig, PeerConfig};
 use super::resolve::Resolver;
@@ -118,6 +119,8 @@ pub struct NetworkConfig {
 pub struct KeysConfig {
     /// What wraps the data keys.
     pub sealer: SealerConfig,
+    /// Where the keys are, if not in this process.
+    pub keyholder: Option<KeyholderConfig>,
     /// Where keys are found.
     pub source: SourceConfig,
     /// Limits on parallel decryption of keystores.
@@ -288,7 +291,7 @@ impl Resolver<'_> {
             raw_keys_file: self.path("keys.import.raw-keys-file"),
             loose: source.loose_files(),
         };
-        KeysConfig { sealer, source, decrypt: self.decrypt(), import }
+        KeysConfig { sealer, keyholder: self.keyholder(), source, decrypt: self.decrypt(), import }
     }
 
     fn timing(&mut self) -> Timing {

@@ -78,8 +78,11 @@ impl SealerKind {
 impl Resolver<'_> {
     pub(super) fn sealer(&mut self) -> SealerConfig {
         let in_use = self.word("keys.sealer.use").and_then(SealerKind::from_word);
+        // A keyholder may have the key file in the node's place; a child has only what the node gives it.
+        let keyholder = self.settings.text("keys.keyholder.address");
+        let needs_no_file = keyholder.is_some_and(|address| !address.eq_ignore_ascii_case("child"));
         match in_use {
-            Some(SealerKind::Local) if !self.is_set("keys.sealer.local.passphrase-file") => {
+            Some(SealerKind::Local) if !needs_no_file && !self.is_set("keys.sealer.local.passphrase-file") => {
                 let why = "keys.sealer.use is local, which needs a path here or a keys.sealer.local.passphrase-file \
                            (a new key file: openssl rand -hex 32)";
                 self.needs("keys.sealer.local.key-file", why);

@@ -24,13 +24,16 @@ use std::sync::Arc;
 
 impl Parts {
     pub(super) async fn new(config: &Config, secrets: Secrets) -> Result<Self> {
-        let Secrets { certificates, sealers, token, oauth, collector } = secrets;
+        let Secrets { certificates, sealers, keyholder, token, oauth, collector } = secrets;
         let listener_tls = certificates.listeners;
         let peer_tls = certificates.outgoing;
         for sealer in sealers.iter() {
             tracing::info!(kind = sealer.kind(), master = sealer.master(), "sealer set up");
         }
-        let keyring = Arc::new(Keyring::new(&KeyringOptions::default()).context("signing threads cannot be started")?);
+        let keyring = Arc::new(match &keyholder {
+            Some(configured) => Keyring::behind(configured.keyholder.clone()),
+            None => Keyring::new(&KeyringOptions::default()).context("signing threads cannot be started")?,
+        });
         let key_loader = KeyLoader::new(keyring.clone(), sealers, config.cluster_id);
         let decrypt = &config.keys.decrypt;
         let decrypt = Arc::new(DecryptPool::new(decrypt.threads, decrypt.memory_max));
@@ -40,6 +43,7 @@ impl Parts {
         Ok(Self {
             keyring,
             key_loader,
+            keyholder,
             decrypt,
             audit,
             node_audit,

@@ -16,6 +16,7 @@ pub mod development_keys;
 mod graceful_close;
 mod join_token;
 pub mod key_feed;
+mod keyholder;
 mod listeners;
 pub mod logging;
 pub mod network;
@@ -43,6 +44,7 @@ use consigner_raft::Cluster;
 use consigner_rules::command::ClusterIdentity;
 use consigner_storage::progress::Phase;
 use futures::future::OptionFuture;
+use keyholder::Link;
 use listeners::{Listeners, RunningListener, open_listeners};
 use parts::Parts;
 use pid_file::PidFile;
@@ -85,6 +87,8 @@ pub struct Node {
     audit: Option<Arc<NodeAudit>>,
     traces: Option<Traces>,
     background: CancellationToken,
+    /// Ends what requests in flight still need while the node stops.
+    signing: CancellationToken,
     /// How long balancers have to notice that it stops.
     drain_delay: Duration,
     _pid_file: Option<PidFile>,
@@ -104,7 +108,7 @@ impl Node {
             network: chain.name().to_owned(),
             genesis_validators_root,
         };
-        let parts = Parts::new(&config, secrets).await?;
+        let mut parts = Parts::new(&config, secrets).await?;
         let readiness = Readiness::default();
         let options = cluster_options(&config, &parts, &readiness, &chain, on_fatal.clone());
         let (cluster, peers) = Cluster::open(options).await.context("the node's data")?;
@@ -117,7 +121,8 @@ impl Node {
         Phase::Listeners.begin(None);
         probes.stop().await;
         let opened = open_listeners(&config, &parts, &app, peers, &readiness, &on_fatal).await;
-        let (listeners, pid_file) = match opened.and_then(|listeners| Ok((listeners, write_pid_file(&config)?))) {
+        let opened = opened.and_then(|listeners| Ok((listeners, link(&config, &mut parts)?, write_pid_file(&config)?)));
+        let (listeners, link, pid_file) = match opened {
             Ok(opened) => opened,
             Err(error) => {
                 background.cancel();
@@ -126,8 +131,8 @@ impl Node {
                 return Err(error);
             }
         };
-        spawn_essential("opens keys", parts.key_loader.clone().run(), &background, &on_fatal);
-        spawn_essential("tries the sealers", parts.key_loader.clone().watch(), &background, &on_fatal);
+        let signing = CancellationToken::new();
+        start_keys(&parts, link, &background, &signing, &on_fatal);
         start_import(&config, app.clone(), &readiness, &background);
         let telling = starting::tell_until_ready(app.clone(), readiness.clone(), begun);
         tokio::spawn(background.clone().run_until_cancelled_owned(telling));
@@ -156,6 +161,7 @@ impl Node {
             audit: parts.node_audit,
             traces: parts.traces,
             background,
+            signing,
             drain_delay: config.api.drain_delay,
             _pid_file: pid_file,
         })
@@ -189,6 +195,7 @@ impl Node {
             tracing::warn!("requests in flight took too long and are cut");
         }
         self.keyring.stop();
+        self.signing.cancel();
         if let Some(audit) = &self.audit {
             let _best_effort = audit.clone().anchor_now(&self.cluster, LAST_ANCHOR).await;
         }
@@ -207,6 +214,25 @@ impl Node {
             metrics.stop().await;
         }
         tracing::info!(milliseconds = begun.elapsed().as_millis(), "node stopped");
+    }
+}
+
+fn link(config: &Config, parts: &mut Parts) -> Result<Option<Link>> {
+    let link = |configured| Link::new(configured, parts.key_loader.clone(), &config.node.data_dir, parts.audit.clone());
+    parts.keyholder.take().map(link).transpose()
+}
+
+fn start_keys(
+    parts: &Parts,
+    link: Option<Link>,
+    background: &CancellationToken,
+    signing: &CancellationToken,
+    on_fatal: &OnFatal,
+) {
+    spawn_essential("opens keys", parts.key_loader.clone().run(), background, on_fatal);
+    spawn_essential("tries the sealers", parts.key_loader.clone().watch(), background, on_fatal);
+    if let Some(link) = link {
+        spawn_essential("connects to the keyholder", link.run(), signing, on_fatal);
     }
 }
 

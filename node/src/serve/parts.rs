@@ -2,6 +2,7 @@
 
 use super::address_rules::ListenerRules;
 use super::audit::NodeAudit;
+use super::keyholder;
 use super::token::TokenFile;
 use super::traces::Traces;
 use crate::config::ListenerName;
@@ -18,6 +19,8 @@ pub type OnFatal = Arc<dyn Fn(&str) + Send + Sync>;
 pub(super) struct Parts {
     pub keyring: Arc<Keyring>,
     pub key_loader: Arc<KeyLoader>,
+    /// Until the task that connects to it takes it.
+    pub keyholder: Option<keyholder::Configured>,
     /// Shared by sources and key manager API, so that together they stay within its bounds.
     pub decrypt: Arc<DecryptPool>,
     /// Where key sources and the API record what they do.

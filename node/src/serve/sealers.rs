@@ -3,10 +3,11 @@
 //! An unusable file stops the start. An unreachable service does not: it is retried until it answers.
 
 use crate::config::SealerConfig;
-use crate::config::sealer::{LocalConfig, LocalSecret};
+use crate::config::sealer::{LocalConfig, LocalSecret, SealerKind};
 use consigner_keys::keystore::MemoryLimit;
+use consigner_keys::memory::scrubbed;
 use consigner_keys::sealing::{KeyFileError, LOCAL_SEALER, PASSPHRASE_MEMORY_BYTES};
-use consigner_keys::{LocalSealer, Sealer, Sealers};
+use consigner_keys::{Keyholder, KeyholderSealer, LocalSealer, Sealer, Sealers};
 use consigner_rules::primitives::ClusterId;
 use std::sync::Arc;
 
@@ -29,22 +30,35 @@ pub enum SealersError {
         /// The cause.
         source: consigner_keys::SealerError,
     },
-    /// The configuration check rules this out.
+    /// The configuration check rules this out, unless a keyholder has the key file.
     #[error("keys.sealer.use is {0}, but keys.sealer.{0} is not set up")]
     NotSetUp(&'static str),
 }
 
-/// Builds the configured sealers.
-pub async fn build(config: &SealerConfig, cluster_id: ClusterId) -> Result<Sealers, SealersError> {
+/// Builds the configured sealers, for keys in a keyholder or in this process.
+pub async fn build(
+    config: &SealerConfig,
+    cluster_id: ClusterId,
+    keyholder: Option<&Arc<Keyholder>>,
+) -> Result<Sealers, SealersError> {
     let mut sealers: Vec<Arc<dyn Sealer>> = Vec::new();
     if let Some(local) = config.local.clone() {
         // A passphrase is stretched for half a second.
-        let made = tokio::task::spawn_blocking(move || build_local(&local, &cluster_id)).await;
+        let files = local.clone();
+        let made = tokio::task::spawn_blocking(move || scrubbed(|| build_local(&files, &cluster_id))).await;
         let sealer = made.map_err(|_| SealersError::NotSetUp(LOCAL_SEALER))??;
         if let Some(warning) = sealer.warning() {
             tracing::warn!("{warning}");
         }
-        sealers.push(Arc::new(sealer));
+        sealers.push(match keyholder {
+            None => Arc::new(sealer),
+            Some(keyholder) => {
+                let read = Box::new(move || Ok(build_local(&local, &cluster_id)?));
+                Arc::new(KeyholderSealer::with_files(Arc::clone(keyholder), &sealer, read))
+            }
+        });
+    } else if let Some(keyholder) = keyholder.filter(|_| config.in_use == SealerKind::Local) {
+        sealers.push(Arc::new(KeyholderSealer::without_files(Arc::clone(keyholder))));
     }
     #[cfg(feature = "aws")]
     if let Some(kms) = &config.aws_kms {

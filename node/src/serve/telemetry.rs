@@ -1,6 +1,7 @@
 //! The metrics that a node sets just before each scrape.
 
 use super::audit::{self, NodeAudit};
+use super::keyholder;
 use consigner_api::{App, NodeReadiness};
 use consigner_net::{ListenerCounters, prometheus};
 use metrics::{describe_counter, describe_gauge, gauge};
@@ -10,6 +11,7 @@ const CLUSTER_INFO: &str = "consigner_cluster_info";
 const SIGNING_QUEUE: &str = "consigner_signing_queue";
 const MEMORY_LOCKED: &str = "consigner_key_memory_locked";
 const SEALER_UP: &str = "consigner_sealer_up";
+const KEYHOLDER_UP: &str = "consigner_keyholder_up";
 const KEYS_CLOSED: &str = "consigner_keys_closed";
 
 /// Registers all help texts, and returns what is to run before each scrape.
@@ -41,6 +43,9 @@ fn describe() {
     describe_gauge!(MEMORY_LOCKED, "1 while all secrets lie in locked memory");
     describe_gauge!(SEALER_UP, "0 while a sealer does not open its data keys, or would not after a restart");
     describe_gauge!(KEYS_CLOSED, "Keys of the cluster that are not open on this node");
+    describe_gauge!(KEYHOLDER_UP, "1 while the keyholder is connected; only on a node that has one");
+    describe_counter!(keyholder::CONNECTIONS, "Connections to the keyholder; each but the first follows its loss");
+    describe_counter!(keyholder::REFUSALS, "What the keyholder refused, or the node refused of it, by reason");
     describe_counter!("consigner_keys_not_opened_total", "Sealed keys of the cluster that this node cannot open");
     describe_counter!("consigner_source_keys_total", "Keys of this node's sources, by what became of them");
 }
@@ -49,6 +54,9 @@ fn describe() {
 fn record_keys(app: &App) {
     gauge!(SIGNING_QUEUE).set(app.keyring.queued() as f64);
     gauge!(MEMORY_LOCKED).set(f64::from(app.keyring.is_memory_locked()));
+    if let Some(keyholder) = app.keyring.keyholder() {
+        gauge!(KEYHOLDER_UP).set(f64::from(keyholder.trouble().is_none()));
+    }
     let status = app.key_loader.status();
     for (kind, error) in &status.sealers {
         gauge!(SEALER_UP, "sealer" => kind.clone()).set(f64::from(error.is_none()));

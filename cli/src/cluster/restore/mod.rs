@@ -123,8 +123,8 @@ async fn restore(args: &RestoreArgs, config: &Config) -> CommandResult<RestoreRe
 async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed> {
     let to = config.cluster_id;
     let from = combined.identity.as_ref().map_or(to, |old| old.cluster_id);
-    let old = sealers::build(&config.keys.sealer, from).await?;
-    let new = sealers::build(&config.keys.sealer, to).await?;
+    let old = sealers::build(&config.keys.sealer, from, None).await?;
+    let new = sealers::build(&config.keys.sealer, to, None).await?;
     let data_keys: Vec<_> = combined.state.data_keys().cloned().collect();
     let keys = combined.state.keys().cloned().collect();
     let old = ClusterSealers { sealers: &old, cluster: from };

@@ -25,6 +25,7 @@ pub static KEYS: LazyLock<Vec<Key>> = LazyLock::new(|| {
         ("keys.sealer.", &[SEALER]),
         ("keys.sealer.aws-kms.", &[AWS_KMS, AWS]),
         ("keys.sealer.vault-transit.", &[VAULT_TRANSIT, VAULT]),
+        ("keys.keyholder.", &[KEYHOLDER]),
         ("keys.source.", &[SOURCE]),
         ("keys.source.aws-secrets.", &[AWS_SECRETS, AWS]),
         ("keys.source.azure-vault.", &[AZURE_VAULT]),

@@ -167,6 +167,13 @@ pub(super) const VAULT: &[Key] = &[
     optional("cert-key", Path, "Private key of the client certificate, PEM."),
 ];
 
+pub(super) const KEYHOLDER: &[Key] = &[
+    optional("address", Text, "Keeps the keys in a keyholder: `child`, the path of its socket, or vsock:CID[:PORT]."),
+    defaulted("pcr0", Texts, "", "Measurements of the enclave images that are accepted."),
+    optional("pcr8", Text, "Measurement of the certificate that must have signed the enclave image."),
+    optional("root-ca", Path, "Root of attestation documents, PEM; that of AWS Nitro Enclaves if not set."),
+];
+
 pub(super) const SOURCE: &[Key] = &[
     optional("key-config-path", Path, "Directory of Web3Signer key configuration files."),
     optional("keystores-path", Path, "Directory of EIP-2335 keystores, in any client's layout."),

@@ -14,7 +14,7 @@ pub use places::is_in_memory;
 use super::sealers::{self, SealersError};
 use super::token::TokenFile;
 use super::traces::Collector;
-use super::{development_keys, join_token, network, sources};
+use super::{development_keys, join_token, keyholder, network, sources};
 use crate::config::{self, Config, ConfigError, Diagnostics, Settings};
 use crate::user::{self, User};
 use certificates::Certificates;
@@ -41,6 +41,7 @@ pub struct Prepared {
 pub(super) struct Secrets {
     pub(super) certificates: Certificates,
     pub(super) sealers: Sealers,
+    pub(super) keyholder: Option<keyholder::Configured>,
     pub(super) token: Option<TokenFile>,
     pub(super) oauth: Option<Arc<TokenVerifier>>,
     pub(super) collector: Option<Collector>,
@@ -126,7 +127,11 @@ async fn secrets(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>
         .traces
         .as_ref()
         .map_or(Some(None), |traces| Collector::load(traces, &user.reader, diagnostics).map(Some));
-    let sealers = sealers::build(&config.keys.sealer, config.cluster_id);
+    let keyholder = config.keys.keyholder.as_ref().map(keyholder::Configured::load).transpose();
+    let keyholder =
+        keyholder.inspect_err(|error| diagnostics.refuse("keys.keyholder.root-ca", error.to_string())).ok()?;
+    let holder = keyholder.as_ref().map(|configured| &configured.keyholder);
+    let sealers = sealers::build(&config.keys.sealer, config.cluster_id, holder);
     let sealers = logged::awaited_as_warnings(diagnostics, "keys.sealer", sealers).await;
     let sealers = sealers.inspect_err(|error| match error {
         SealersError::Local { key, source: source @ KeyFileError::Memory(_) } => {
@@ -142,6 +147,7 @@ async fn secrets(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>
     Some(Secrets {
         certificates: certificates?,
         sealers: sealers.ok()?,
+        keyholder,
         token: token.ok()?,
         oauth: oauth?,
         collector: collector?,

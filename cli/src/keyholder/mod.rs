@@ -1,0 +1,33 @@
+//! `consigner keyholder`: the program that holds the keys apart from the node.
+
+mod run;
+
+use crate::exit::CommandResult;
+use clap::{Args, Subcommand};
+
+/// `consigner keyholder`.
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub struct KeyholderArgs {
+    #[command(subcommand)]
+    command: KeyholderCommand,
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner keyholder run --listen keyholder.sock --watermarks watermarks
+
+A node uses a keyholder if keys.keyholder.address is set; see docs/KEYHOLDER.md.";
+
+#[derive(Debug, Subcommand)]
+enum KeyholderCommand {
+    /// Hold the keys of one node in a sandboxed process
+    #[command(after_help = run::EXAMPLES)]
+    Run(run::RunArgs),
+}
+
+/// Runs the command.
+pub fn main(args: KeyholderArgs) -> CommandResult {
+    match args.command {
+        KeyholderCommand::Run(args) => run::main(&args),
+    }
+}

@@ -1,0 +1,61 @@
+//! `consigner keyholder run`: opens what the keyholder needs, before its sandbox closes.
+
+use crate::exit::{CommandResult, Exit, usage};
+use clap::Args;
+use consigner_base::error::Context as _;
+use consigner_keyholder::nsm::Nsm;
+use consigner_keyholder::{Parts, Settings, Watermarks, socket};
+use consigner_keys::MasterKey;
+use consigner_keys::memory::scrubbed;
+use std::path::{Path, PathBuf};
+
+pub(super) const EXAMPLES: &str = "Examples:
+  consigner keyholder run --listen keyholder.sock --watermarks watermarks
+  consigner keyholder run --listen keyholder.sock --watermarks watermarks --key-file sealing.key
+
+It writes no log: what it refuses is in the log, metrics and audit of its node.
+Exit codes: 0 its one connection has ended, 1 failed, 2 usage.";
+
+#[derive(Debug, Args)]
+pub(super) struct RunArgs {
+    /// Socket to listen on; without it, the socket is standard input, as systemd passes it
+    #[arg(long, value_name = "PATH")]
+    listen: Option<PathBuf>,
+    /// File with its own record of what it has signed; created if it is missing
+    #[arg(long, value_name = "FILE")]
+    watermarks: PathBuf,
+    /// Key file of the local sealer, so that the node needs none; keys are then sealed under no other master key
+    #[arg(long, value_name = "FILE")]
+    key_file: Option<PathBuf>,
+    /// Security module that attests it: /dev/nsm, or the socket of a test device
+    #[arg(long, value_name = "PATH")]
+    nsm: Option<PathBuf>,
+    /// The settings that an enclave has in its image
+    #[arg(long, value_name = "FILE", hide = true)]
+    settings: Option<PathBuf>,
+}
+
+pub(super) fn main(args: &RunArgs) -> CommandResult {
+    // Before the key file is read; the sandbox insists on it.
+    let _hardening = consigner_keys::harden_process();
+    let mut settings = args.settings.as_deref().map(read_settings).transpose()?.unwrap_or_default();
+    let master_key = scrubbed(|| args.key_file.as_deref().map(MasterKey::from_key_file).transpose())?;
+    settings.key_file_digest = scrubbed(|| master_key.as_ref().map(MasterKey::digest)).or(settings.key_file_digest);
+    let watermarks = Watermarks::open(&args.watermarks)?;
+    let nsm = args.nsm.as_deref().map(|path| Nsm::open(path).with_context(|| named("--nsm", path))).transpose()?;
+    let socket = match &args.listen {
+        Some(path) => socket::listen(path).with_context(|| named("--listen", path))?,
+        None => socket::standard_input().ok_or_else(|| usage("standard input is no socket; name one with --listen"))?,
+    };
+    consigner_keyholder::serve(Parts { socket, settings, master_key, watermarks, nsm })?;
+    Ok(Exit::Done)
+}
+
+fn read_settings(file: &Path) -> CommandResult<Settings> {
+    let bytes = std::fs::read(file).with_context(|| named("--settings", file))?;
+    Ok(serde_json::from_slice(&bytes).with_context(|| named("--settings", file))?)
+}
+
+fn named(flag: &str, path: &Path) -> String {
+    format!("{flag} {}", path.display())
+}

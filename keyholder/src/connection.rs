@@ -1,0 +1,72 @@
+//! How a node begins a connection to its keyholder: TLS, then the attestation of the key behind it.
+
+use crate::attestation::Expected;
+use crate::identity::{self, Distrust};
+use crate::tls::{self, TlsKey};
+use consigner_base::error::Error;
+use consigner_keys::keyholder::{Answer, Identity, Refusal, Reply, Request, frame};
+use rustls_pki_types::ServerName;
+use std::net::Ipv4Addr;
+use std::time::Duration;
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio_rustls::client::TlsStream;
+
+/// A keyholder that has just started makes its keys first.
+const DEADLINE: Duration = Duration::from_secs(20);
+
+/// Why there is no connection.
+#[derive(Debug, thiserror::Error)]
+pub enum ConnectError {
+    /// It cannot be reached.
+    #[error("{0}")]
+    Failed(Error),
+    /// It refuses this node, or a frame is bad.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The node refuses it.
+    #[error(transparent)]
+    Distrusted(#[from] Distrust),
+}
+
+impl ConnectError {
+    /// Its name in metrics, if either side has refused the other.
+    #[must_use]
+    pub const fn label(&self) -> Option<&'static str> {
+        match self {
+            Self::Failed(_) => None,
+            Self::Refused(refusal) => refusal.label(),
+            Self::Distrusted(distrust) => Some(distrust.label()),
+        }
+    }
+}
+
+fn failed(error: impl Into<Error>) -> ConnectError {
+    ConnectError::Failed(error.into())
+}
+
+/// Secures a stream to a keyholder, and verifies its attestation if one is `expected`.
+pub async fn begin<S: AsyncRead + AsyncWrite + Unpin>(
+    stream: S,
+    node_key: &TlsKey,
+    expected: Option<&Expected>,
+) -> Result<(TlsStream<S>, Identity), ConnectError> {
+    let nonce = identity::nonce().map_err(failed)?;
+    let ask = async {
+        let no_name = ServerName::from(std::net::IpAddr::from(Ipv4Addr::UNSPECIFIED));
+        let mut stream = node_key.connector().map_err(failed)?.connect(no_name, stream).await.map_err(failed)?;
+        frame::write(&mut stream, &[(0, Request::Attest(nonce))]).await.map_err(failed)?;
+        let reply = frame::read::<Reply>(&mut stream).await?.and_then(|mut replies| replies.pop());
+        let (_, reply) = reply.ok_or_else(|| failed(Error::new("the connection has ended")))?;
+        let Answer::Identity(identity) = reply? else { return Err(Refusal::MalformedFrame.into()) };
+        Ok::<_, ConnectError>((stream, identity))
+    };
+    let late = |_| failed(Error::new(format!("no answer within {} s", DEADLINE.as_secs())));
+    let (stream, identity) = tokio::time::timeout(DEADLINE, ask).await.map_err(late)??;
+    if let Some(expected) = expected {
+        identity::verify(&identity, expected, &nonce)?;
+    }
+    if tls::peer_key(stream.get_ref().1) != Some(identity.tls_key) || identity.node_key != node_key.name() {
+        return Err(Distrust::OtherKeys.into());
+    }
+    Ok((stream, identity))
+}

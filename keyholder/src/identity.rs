@@ -1,0 +1,112 @@
+//! The keyholder's own keys, how it attests them, and how others verify that.
+
+use crate::attestation::{self, AttestationError, Document, Expected};
+use crate::envelope::RecipientKey;
+use crate::nsm::Nsm;
+use crate::tls::TlsKey;
+use consigner_base::error::Result;
+use consigner_base::time::now_ms;
+use consigner_keys::keyholder::{Identity, ParcelKey, Recipient, Refusal};
+use consigner_rules::Root;
+
+/// The keys that a keyholder makes at its start.
+pub(crate) struct OwnKeys {
+    pub(crate) tls: TlsKey,
+    pub(crate) parcels: ParcelKey,
+    pub(crate) enclave: Option<Enclave>,
+}
+
+/// What only an enclave has.
+pub(crate) struct Enclave {
+    nsm: Nsm,
+    /// What KMS encrypts to.
+    pub(crate) kms: RecipientKey,
+    /// The root of attestation documents, DER.
+    root: Vec<u8>,
+}
+
+impl OwnKeys {
+    pub(crate) fn generate(nsm: Option<Nsm>, root: Vec<u8>) -> Result<Self> {
+        let enclave = nsm.map(|nsm| RecipientKey::generate().map(|kms| Enclave { nsm, kms, root })).transpose()?;
+        Ok(Self { tls: TlsKey::from_pkcs8(&TlsKey::generate_pkcs8()?)?, parcels: ParcelKey::generate()?, enclave })
+    }
+
+    /// Blocks on the security module.
+    pub(crate) fn attest(&self, nonce: &Root, node_key: Root) -> std::result::Result<Identity, Refusal> {
+        let mut identity =
+            Identity { tls_key: self.tls.name(), recipient: self.parcels.recipient(), node_key, document: None };
+        if let Some(Enclave { nsm, kms, .. }) = &self.enclave {
+            let document = nsm.attest(&nonce.0, &identity.user_data(), kms.public_der());
+            identity.document = Some(document.map_err(|_| Refusal::NoAttestation)?.into());
+        }
+        Ok(identity)
+    }
+}
+
+impl Enclave {
+    /// Its measurements, and a time that the host cannot set. Blocks on the security module.
+    pub(crate) fn own_document(&self) -> std::result::Result<Document, Refusal> {
+        let signed = self.nsm.attest(&[0; 32], &[0], self.kms.public_der()).map_err(|_| Refusal::NoAttestation)?;
+        attestation::read_unverified(&signed).map_err(|_| Refusal::NoAttestation)
+    }
+
+    /// The key of another enclave, if that has the same image or the same signer. Blocks on the security module.
+    pub(crate) fn sibling(&self, signed: &[u8]) -> std::result::Result<Recipient, Refusal> {
+        let own = self.own_document()?;
+        let verify = |pcr0, pcr8| {
+            attestation::verify(signed, &Expected { root: self.root.clone(), pcr0, pcr8 }, None, own.timestamp_ms)
+        };
+        let document = verify(vec![own.pcr0], None).or_else(|_| verify(Vec::new(), Some(own.pcr8))).map_err(refusal)?;
+        Ok(Identity::from_user_data(&document.user_data).ok_or(Refusal::UntrustedDocument)?.recipient)
+    }
+}
+
+const fn refusal(error: AttestationError) -> Refusal {
+    use AttestationError as Error;
+    match error {
+        Error::Malformed | Error::BadRoot | Error::ForeignChain | Error::BadSignature => Refusal::UntrustedDocument,
+        Error::ExpiredChain | Error::OtherNonce | Error::TooOld(_) | Error::FromTheFuture(_) => Refusal::OldDocument,
+        Error::DebugEnclave => Refusal::DebugEnclave,
+        Error::WrongPcr0(_) | Error::WrongPcr8(_) | Error::Unsigned => Refusal::WrongMeasurement,
+    }
+}
+
+/// Why a keyholder is not believed.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
+pub enum Distrust {
+    /// It shows no document.
+    #[error("the keyholder shows no attestation document: it does not run in an enclave")]
+    NotAttested,
+    /// Its document is not accepted.
+    #[error(transparent)]
+    Document(#[from] AttestationError),
+    /// The document is that of another keyholder or connection.
+    #[error("the attestation document names other keys than the keyholder uses; check what relays the connection")]
+    OtherKeys,
+}
+
+impl Distrust {
+    /// Its name in metrics.
+    #[must_use]
+    pub const fn label(self) -> &'static str {
+        match self {
+            Self::NotAttested => "no_attestation",
+            Self::Document(error) => error.label(),
+            Self::OtherKeys => "untrusted_document",
+        }
+    }
+}
+
+/// Verifies that an expected enclave has attested these very keys, just now, for this nonce.
+pub fn verify(identity: &Identity, expected: &Expected, nonce: &Root) -> std::result::Result<Document, Distrust> {
+    let signed = identity.document.as_ref().ok_or(Distrust::NotAttested)?;
+    let document = attestation::verify(signed, expected, Some(&nonce.0), now_ms())?;
+    if document.user_data == identity.user_data() { Ok(document) } else { Err(Distrust::OtherKeys) }
+}
+
+/// A nonce for an attestation.
+pub fn nonce() -> Result<Root> {
+    let mut nonce = Root([0; Root::LENGTH]);
+    aws_lc_rs::rand::fill(&mut nonce.0)?;
+    Ok(nonce)
+}

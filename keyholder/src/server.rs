@@ -1,0 +1,138 @@
+//! The keyholder's process: confines itself, and lets in one node.
+
+use crate::identity::OwnKeys;
+use crate::nsm::Nsm;
+use crate::secrets::MasterKeys;
+use crate::service::{self, Shared};
+use crate::settings::Settings;
+use crate::watermarks::Watermarks;
+use crate::{sandbox, socket, tls};
+use consigner_base::error::{Context as _, Result};
+use consigner_keys::keyholder::{Refusal, Reply, Request, frame};
+use consigner_keys::{KeyringOptions, MasterKey};
+use consigner_rules::Root;
+use futures::future::OptionFuture;
+use socket2::Socket;
+use std::io::ErrorKind;
+use std::sync::{Arc, Mutex, OnceLock};
+use std::time::Duration;
+use tokio::net::UnixStream;
+use tokio::signal::unix::{SignalKind, signal};
+use tokio::sync::mpsc;
+use tokio::task::{JoinHandle, JoinSet};
+use tokio_rustls::TlsAcceptor;
+use tokio_rustls::server::TlsStream;
+
+/// How long a caller has for its handshake.
+const HANDSHAKE_DEADLINE: Duration = Duration::from_secs(10);
+
+/// Handshakes at one time; further callers wait in the listener's backlog.
+const HANDSHAKES_MAX: usize = 64;
+
+/// All that a keyholder has of the outside world. It can open nothing else.
+pub struct Parts {
+    /// A listener; or a connection, with which the keyholder ends.
+    pub socket: Socket,
+    /// Whom it trusts.
+    pub settings: Settings,
+    /// Its master key, if it comes from a file.
+    pub master_key: Option<MasterKey>,
+    /// What it has signed.
+    pub watermarks: Watermarks,
+    /// An enclave's security module.
+    pub nsm: Option<Nsm>,
+}
+
+/// Confines this process, which must have one thread, and serves until its connection ends or its disk fails.
+pub fn serve(parts: Parts) -> Result<()> {
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(4).build()?;
+    let entered = runtime.enter();
+    let is_listener = parts.socket.is_listener().context("it has no socket")?;
+    // A service manager signals the node and its child at once, and the node signs on while it stops.
+    let signals = [SignalKind::terminate(), SignalKind::interrupt(), SignalKind::hangup()];
+    let _ignored = signals.into_iter().filter(|_| !is_listener).map(signal).collect::<std::io::Result<Vec<_>>>()?;
+    drop(entered);
+    // Reads the control group's files, which it cannot do later.
+    let keyring = KeyringOptions::default();
+    let confinement = sandbox::confine()?;
+    let served = runtime.block_on(serve_unconfined(parts, keyring, confinement.landlock));
+    runtime.shutdown_background();
+    served
+}
+
+/// [`serve`] without its sandbox.
+pub(crate) async fn serve_unconfined(parts: Parts, keyring: KeyringOptions, has_landlock: bool) -> Result<()> {
+    let Parts { socket, settings, master_key, watermarks, nsm } = parts;
+    let mut master_keys = MasterKeys::default();
+    master_key.map(|key| master_keys.add(key, &settings)).transpose()?;
+    let own = OwnKeys::generate(nsm, settings.root()?)?;
+    let acceptor = own.tls.acceptor()?;
+    let master_keys = Mutex::new(master_keys);
+    let shared = Shared { settings, own, watermarks, master_keys, keyring, has_landlock, untold: Mutex::default() };
+    let server = Arc::new(Server { shared: Arc::new(shared), acceptor, node_key: OnceLock::new() });
+    let serving = async {
+        if socket.is_listener()? {
+            return server.listen(socket).await;
+        }
+        if let Some((stream, node_key)) = Arc::clone(&server).admit(socket).await {
+            service::serve(Arc::clone(&server.shared), stream, node_key).await;
+        }
+        Ok(())
+    };
+    tokio::select! {
+        served = serving => served,
+        Err(error) = server.shared.watermarks.keep_syncing() => Err(error).context("the watermarks cannot be written"),
+    }
+}
+
+struct Server {
+    shared: Arc<Shared>,
+    acceptor: TlsAcceptor,
+    /// The first that was seen. Any process of an enclave's host can connect to it.
+    node_key: OnceLock<Root>,
+}
+
+impl Server {
+    async fn listen(self: &Arc<Self>, listener: Socket) -> Result<()> {
+        // tokio has no listener for a vsock.
+        let (callers, mut accepted) = mpsc::channel(1);
+        listener.set_nonblocking(false)?;
+        std::thread::Builder::new().spawn(move || while callers.blocking_send(listener.accept()).is_ok() {})?;
+        let mut handshakes = JoinSet::new();
+        let mut current: Option<JoinHandle<()>> = None;
+        loop {
+            tokio::select! {
+                Some(accepted) = accepted.recv(), if handshakes.len() < HANDSHAKES_MAX => match accepted {
+                    Ok((socket, _)) => drop(handshakes.spawn(Arc::clone(self).admit(socket))),
+                    Err(error) if matches!(error.kind(), ErrorKind::ConnectionAborted | ErrorKind::Interrupted) => {}
+                    Err(error) => return Err(error).context("no connection can be accepted"),
+                },
+                Some(admitted) = handshakes.join_next() => {
+                    let Ok(Some((stream, node_key))) = admitted else { continue };
+                    // The node has given up its last connection, whether or not that shows here.
+                    OptionFuture::from(current.take().inspect(JoinHandle::abort)).await;
+                    current = Some(tokio::spawn(service::serve(Arc::clone(&self.shared), stream, node_key)));
+                }
+            }
+        }
+    }
+
+    async fn admit(self: Arc<Self>, socket: Socket) -> Option<(TlsStream<UnixStream>, Root)> {
+        let admitted = tokio::time::timeout(HANDSHAKE_DEADLINE, self.handshake(socket)).await;
+        admitted.unwrap_or(Err(Refusal::Handshake)).inspect_err(|refusal| self.shared.note(*refusal)).ok()
+    }
+
+    async fn handshake(&self, socket: Socket) -> std::result::Result<(TlsStream<UnixStream>, Root), Refusal> {
+        let stream = socket::stream(socket).map_err(|_| Refusal::Handshake)?;
+        let mut stream = self.acceptor.accept(stream).await.map_err(|_| Refusal::Handshake)?;
+        let node_key = tls::peer_key(stream.get_ref().1).ok_or(Refusal::Handshake)?;
+        if *self.node_key.get_or_init(|| node_key) == node_key {
+            return Ok((stream, node_key));
+        }
+        // It learns the reason as the reply to its first request.
+        if let Ok(Some([(id, _), ..])) = frame::read::<Request>(&mut stream).await.as_ref().map(Option::as_deref) {
+            let _gone = frame::write(&mut stream, &[(*id, Reply::Err(Refusal::ForeignNode))]).await;
+        }
+        Err(Refusal::ForeignNode)
+    }
+}

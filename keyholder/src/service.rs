@@ -1,0 +1,234 @@
+//! Answers the requests of the node. The keys belong to its connection, and are erased with it.
+
+use crate::identity::OwnKeys;
+use crate::secrets::{DataKeys, MasterKeys};
+use crate::settings::Settings;
+use crate::watermarks::Watermarks;
+use consigner_keys::keyholder::{
+    Answer, DataKeySecret, HandOver, Parcel, Refusal, Reply, Request, SignRequest, Status, frame,
+};
+use consigner_keys::memory::scrubbed;
+use consigner_keys::sealing::reseal;
+use consigner_keys::{Keyring, KeyringOptions, PlainDataKey, SignError, seal};
+use consigner_rules::command::SealedKey;
+use consigner_rules::primitives::ClusterId;
+use consigner_rules::{PublicKey, Root};
+use futures::FutureExt as _;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::io::{AsyncRead, AsyncWrite};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+/// Requests that are under way or whose replies are not sent yet; no frame is read beyond that. More than the keyring
+/// queues, so that its refusal comes first.
+const UNANSWERED_MAX: usize = 16_384;
+
+/// What lasts as long as the keyholder runs.
+pub(crate) struct Shared {
+    pub(crate) settings: Settings,
+    pub(crate) own: OwnKeys,
+    pub(crate) watermarks: Watermarks,
+    pub(crate) master_keys: Mutex<MasterKeys>,
+    pub(crate) keyring: KeyringOptions,
+    pub(crate) has_landlock: bool,
+    /// Refusals that no reply has told the node, one entry for each kind.
+    pub(crate) untold: Mutex<Vec<(Refusal, u64)>>,
+}
+
+impl Shared {
+    /// Keeps a refusal for the node's next status.
+    pub(crate) fn note(&self, refusal: Refusal) {
+        let mut untold = lock(&self.untold);
+        match untold.iter_mut().find(|(known, _)| *known == refusal) {
+            Some((_, times)) => *times += 1,
+            None => untold.push((refusal, 1)),
+        }
+    }
+}
+
+struct Service {
+    shared: Arc<Shared>,
+    node_key: Root,
+    keyring: Keyring,
+    data_keys: Mutex<DataKeys>,
+}
+
+/// Serves a connection of the node until it ends.
+pub(crate) async fn serve(shared: Arc<Shared>, stream: impl AsyncRead + AsyncWrite, node_key: Root) {
+    let Ok(keyring) = Keyring::new(&shared.keyring) else { return shared.note(Refusal::Failed) };
+    let service = Arc::new(Service { shared, node_key, keyring, data_keys: Mutex::default() });
+    let (reader, mut writer) = tokio::io::split(stream);
+    let (replies, mut outbox) = mpsc::channel(UNANSWERED_MAX);
+    let send = async {
+        let mut items = Vec::new();
+        while outbox.recv_many(&mut items, frame::ITEMS_MAX).await > 0
+            && frame::write(&mut writer, &items).await.is_ok()
+        {
+            items.clear();
+        }
+    };
+    tokio::select! {
+        () = send => {}
+        ended = service.receive(reader, replies) => ended.unwrap_or_else(|refusal| service.shared.note(refusal)),
+    }
+}
+
+impl Service {
+    async fn receive(
+        self: &Arc<Self>,
+        mut reader: impl AsyncRead + Unpin,
+        replies: mpsc::Sender<(u64, Reply)>,
+    ) -> Result<(), Refusal> {
+        let mut under_way = JoinSet::new();
+        while let Some(requests) = frame::read(&mut reader).await? {
+            while under_way.try_join_next().is_some() {}
+            for (id, request) in requests {
+                let Ok(room) = replies.clone().reserve_owned().await else { return Ok(()) };
+                let service = Arc::clone(self);
+                let mut work = async move { drop(room.send((id, service.answer(request).await))) }.boxed();
+                // The first poll does all that depends on the order of requests.
+                if (&mut work).now_or_never().is_none() {
+                    under_way.spawn(work);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    async fn answer(self: Arc<Self>, request: Request) -> Reply {
+        match request {
+            Request::Sign(request) => self.sign(&request).await,
+            Request::Status => {
+                // A disk that hangs must not look healthy.
+                self.shared.watermarks.synced().await;
+                Ok(Answer::Status(self.status()))
+            }
+            Request::Release(public_key) => {
+                self.keyring.remove(&public_key).await;
+                Ok(Answer::Done)
+            }
+            Request::Attest(nonce) => {
+                blocking(move || self.shared.own.attest(&nonce, self.node_key).map(Answer::Identity)).await
+            }
+            Request::HandOver(document) => blocking(move || self.hand_over(&document)).await,
+            Request::Unlock(parcel) => scrubbed(|| self.unlock(&parcel)),
+            Request::NewDataKey(cluster_id, under) => {
+                scrubbed(|| lock(&self.shared.master_keys).new_data_key(&cluster_id, under).map(Answer::DataKey))
+            }
+            Request::OpenDataKey(cluster_id, id, secret) => scrubbed(|| self.open_data_key(cluster_id, id, &secret)),
+            Request::KeepDataKeys(ids) => {
+                lock(&self.data_keys).keep(&ids);
+                Ok(Answer::Done)
+            }
+            Request::Hold(keys) => Ok(Answer::NotHeld(scrubbed(|| self.hold(&keys)))),
+            Request::Seal(data_key, public_key, parcel) => scrubbed(|| self.seal(&data_key, public_key, &parcel)),
+            Request::Reseal(to, sealed) => scrubbed(|| self.reseal(&to, &sealed)),
+        }
+    }
+
+    async fn sign(&self, request: &SignRequest) -> Reply {
+        let SignRequest { public_key, signable, signing_root, is_agreed, priority } = *request;
+        let needs_agreement = signable.object.duty().is_some();
+        match (signable.fits_domain(), needs_agreement) {
+            (true, true) if is_agreed => {}
+            (true, false) => {}
+            (true, true) | (false, false) => return Err(Refusal::NotAgreed(public_key)),
+            (false, true) => return Err(Refusal::WrongRoot(public_key)),
+        }
+        if signable.signing_root() != signing_root {
+            return Err(Refusal::WrongRoot(public_key));
+        }
+        if !self.keyring.contains(&public_key) {
+            return Err(Refusal::UnknownKey);
+        }
+        let watermarks = &self.shared.watermarks;
+        let permit = watermarks.judge(public_key, &signable).map_err(|why| Refusal::Slashable(public_key, why))?;
+        // The disk works while the signature is made.
+        let synced = needs_agreement.then(|| watermarks.synced());
+        let signature = self.keyring.sign_with(permit, priority).await.map_err(|error| match error {
+            SignError::UnknownKey => Refusal::UnknownKey,
+            SignError::Mismatch => Refusal::Mismatch(public_key),
+            SignError::Overloaded => Refusal::Overloaded,
+            SignError::Stopped | SignError::Keyholder(_) => Refusal::Failed,
+        })?;
+        if let Some(synced) = synced {
+            synced.await;
+        }
+        Ok(Answer::Signature(signature))
+    }
+
+    fn status(&self) -> Status {
+        let master_keys = lock(&self.shared.master_keys);
+        Status {
+            keys: self.keyring.len() as u64,
+            is_memory_locked: self.keyring.is_memory_locked(),
+            has_landlock: self.shared.has_landlock,
+            master_keys: master_keys.fingerprints(),
+            own_master_key: master_keys.own(),
+            refusals: std::mem::take(&mut lock(&self.shared.untold)),
+        }
+    }
+
+    fn unlock(&self, parcel: &Parcel) -> Reply {
+        let key = self.shared.own.parcels.open_master_key(parcel).ok_or(Refusal::OtherRecipient)?;
+        lock(&self.shared.master_keys).add(key, &self.shared.settings)?;
+        Ok(Answer::Done)
+    }
+
+    fn open_data_key(&self, cluster_id: ClusterId, id: [u8; 16], secret: &DataKeySecret) -> Reply {
+        let Shared { own, settings, master_keys, .. } = &*self.shared;
+        // Anybody can encrypt a key of their choice to the keyholder.
+        let believes_node = !settings.names_master_key();
+        let (key, may_seal) = match secret {
+            DataKeySecret::Wrapped(record) => lock(master_keys).unwrap(record, &cluster_id)?,
+            DataKeySecret::Parcel(parcel) => {
+                (own.parcels.open_data_key(cluster_id, id, parcel).ok_or(Refusal::OtherRecipient)?, believes_node)
+            }
+            DataKeySecret::Envelope(envelope) => {
+                let secret = own.enclave.as_ref().ok_or(Refusal::NoAttestation)?.kms.open(envelope);
+                (PlainDataKey::new(id, cluster_id, &*secret.ok_or(Refusal::OtherRecipient)?), believes_node)
+            }
+        };
+        lock(&self.data_keys).add(key, may_seal)?;
+        Ok(Answer::Done)
+    }
+
+    /// Returns the keys that it does not have afterwards.
+    fn hold(&self, keys: &[SealedKey]) -> Vec<PublicKey> {
+        let data_keys = lock(&self.data_keys);
+        let fails = |sealed: &&SealedKey| {
+            let opens = |data_key: &PlainDataKey| self.keyring.insert(sealed, data_key, data_key.cluster_id()).is_ok();
+            !data_keys.for_opening(&sealed.data_key).is_ok_and(opens) && !self.keyring.contains(&sealed.public_key)
+        };
+        keys.iter().filter(fails).map(|sealed| sealed.public_key).collect()
+    }
+
+    fn seal(&self, data_key: &[u8; 16], public_key: PublicKey, parcel: &Parcel) -> Reply {
+        let secret = self.shared.own.parcels.open_secret(&public_key, parcel).ok_or(Refusal::OtherRecipient)?;
+        let data_keys = lock(&self.data_keys);
+        let data_key = data_keys.for_sealing(data_key)?;
+        let sealed = seal(data_key, data_key.cluster_id(), &secret).map_err(|_| Refusal::Failed)?;
+        if sealed.public_key == public_key { Ok(Answer::Sealed(sealed)) } else { Err(Refusal::Mismatch(public_key)) }
+    }
+
+    fn reseal(&self, to: &[u8; 16], sealed: &SealedKey) -> Reply {
+        let data_keys = lock(&self.data_keys);
+        let resealed = reseal(sealed, data_keys.for_opening(&sealed.data_key)?, data_keys.for_sealing(to)?);
+        resealed.map(Answer::Sealed).map_err(|_| Refusal::Damaged)
+    }
+
+    fn hand_over(&self, document: &[u8]) -> Reply {
+        let to = self.shared.own.enclave.as_ref().ok_or(Refusal::NoAttestation)?.sibling(document)?;
+        let master_keys = lock(&self.shared.master_keys).parcels(&to)?;
+        Ok(Answer::HandOver(HandOver { master_keys, data_keys: lock(&self.data_keys).parcels(&to)? }))
+    }
+}
+
+/// Runs work that waits for the security module.
+async fn blocking(work: impl FnOnce() -> Reply + Send + 'static) -> Reply {
+    tokio::task::spawn_blocking(|| scrubbed(work)).await.unwrap_or(Err(Refusal::Failed))
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,38 @@
+//! What a keyholder is told at its start. An enclave has it in its image, where it is measured.
+
+use crate::attestation;
+use consigner_base::error::{Context as _, Result};
+use consigner_base::pem;
+use consigner_rules::Root;
+use serde::{Deserialize, Serialize};
+use std::path::Path;
+
+/// Whom a keyholder trusts.
+///
+/// Whoever knows a data key can read what is sealed under it. So a keyholder that names a master key seals only under
+/// data keys that it has from that master key; others only open. One that names none believes its node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, rename_all = "kebab-case", deny_unknown_fields)]
+pub struct Settings {
+    /// The master key is the key file with this [digest](consigner_keys::MasterKey::digest).
+    pub key_file_digest: Option<Root>,
+    /// The master key is the KMS key with this ARN.
+    pub kms_key: Option<String>,
+    /// The CAs of KMS, PEM.
+    pub kms_ca: Option<String>,
+    /// The root of other enclaves' attestation documents, PEM; AWS's if not set.
+    pub root_ca: Option<String>,
+}
+
+impl Settings {
+    pub(crate) const fn names_master_key(&self) -> bool {
+        self.key_file_digest.is_some() || self.kms_key.is_some()
+    }
+
+    /// The root of attestation documents, DER.
+    pub(crate) fn root(&self) -> Result<Vec<u8>> {
+        let Some(text) = &self.root_ca else { return Ok(attestation::aws_root()) };
+        let certificates = pem::certificates_in(Path::new("root-ca"), text.as_bytes())?;
+        Ok(certificates.first().context("root-ca holds no certificate")?.to_vec())
+    }
+}

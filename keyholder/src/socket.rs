@@ -1,0 +1,51 @@
+//! The sockets between node and keyholder: Unix sockets, and the vsock of an enclave.
+
+use socket2::{Domain, SockAddr, Socket, Type};
+use std::io;
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::os::unix::fs::FileTypeExt as _;
+use std::path::Path;
+use std::time::Duration;
+use tokio::net::UnixStream;
+
+/// The port of a keyholder in its enclave.
+pub const VSOCK_PORT: u32 = 5000;
+
+const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
+const BACKLOG: i32 = 64;
+
+/// Listens on a path, in place of a socket that a dead keyholder has left there. The umask decides who may connect.
+pub fn listen(path: &Path) -> io::Result<Socket> {
+    let address = SockAddr::unix(path)?;
+    let is_socket = path.symlink_metadata().is_ok_and(|found| found.file_type().is_socket());
+    let is_dead = |error: io::Error| error.kind() == io::ErrorKind::ConnectionRefused;
+    if is_socket && std::os::unix::net::UnixStream::connect(path).is_err_and(is_dead) {
+        std::fs::remove_file(path)?;
+    }
+    let socket = Socket::new(Domain::UNIX, Type::STREAM, None)?;
+    socket.bind(&address)?;
+    socket.listen(BACKLOG)?;
+    Ok(socket)
+}
+
+/// The socket that a node or a service manager has passed as standard input.
+#[must_use]
+pub fn standard_input() -> Option<Socket> {
+    let socket = Socket::from(io::stdin().as_fd().try_clone_to_owned().ok()?);
+    socket.local_addr().is_ok_and(|address| address.is_unix()).then_some(socket)
+}
+
+/// Connects to a keyholder in an enclave.
+pub async fn connect_vsock(cid: u32, port: u32) -> io::Result<UnixStream> {
+    let connect = move || {
+        let socket = Socket::new(Domain::VSOCK, Type::STREAM, None)?;
+        socket.connect_timeout(&SockAddr::vsock(cid, port), CONNECT_DEADLINE).map(|()| socket)
+    };
+    stream(tokio::task::spawn_blocking(connect).await??)
+}
+
+/// Reading and writing are the same on every stream socket, so a vsock passes as a Unix socket.
+pub(crate) fn stream(socket: Socket) -> io::Result<UnixStream> {
+    socket.set_nonblocking(true)?;
+    UnixStream::from_std(OwnedFd::from(socket).into())
+}

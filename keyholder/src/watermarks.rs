@@ -1,0 +1,235 @@
+//! The keyholder's own record of what it has signed: a second line behind the cluster's, with which it shares nothing.
+//!
+//! The file has slots of 256 bytes: a header, then one for each validator with a CRC-32 (4), a length (1) and its key and
+//! [`History`]. A slot is overwritten in place; it lies within a sector, so it is never torn. An enclave has no file.
+
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Result};
+use consigner_rules::slashing::History;
+use consigner_rules::{PublicKey, SignPermit, Signable, Violation, codec};
+use std::collections::HashMap;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read as _};
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use tokio::sync::{Notify, watch};
+
+const SLOT_BYTES: usize = 256;
+const HEADER: &[u8] = b"consigner keyholder watermarks 1\n";
+
+/// The watermarks of all keys that this keyholder has signed with.
+#[derive(Default)]
+pub struct Watermarks {
+    file: Option<Arc<File>>,
+    state: Mutex<State>,
+    written: Notify,
+    /// How many writes are on disk.
+    synced: watch::Sender<u64>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Each key's slot and history.
+    histories: HashMap<PublicKey, (usize, History)>,
+    slots: usize,
+    writes: u64,
+    /// Nothing counts as on disk after a write has failed.
+    failure: Option<io::Error>,
+}
+
+impl Watermarks {
+    /// Opens the file, or creates it. One keyholder at a time may have it.
+    pub fn open(path: &Path) -> Result<Self> {
+        Self::read(path).with_context(|| format!("the watermarks in {}", path.display()))
+    }
+
+    fn read(path: &Path) -> Result<Self> {
+        let mut file = OpenOptions::new().read(true).write(true).create(true).truncate(false).mode(0o600).open(path)?;
+        file.try_lock().context("another keyholder has them")?;
+        let mut bytes = Vec::new();
+        file.read_to_end(&mut bytes)?;
+        let header = padded(HEADER);
+        // A slot that a crash left short or empty was never synced, so nothing was signed for it.
+        let is_empty = |slot: &[u8]| slot.iter().all(|byte| *byte == 0);
+        if header.starts_with(&bytes) || (bytes.len() <= SLOT_BYTES && is_empty(&bytes)) {
+            file.write_all_at(&header, 0)?;
+        } else if !bytes.starts_with(&header) {
+            bail!("the file holds something else, or is of a later version; name another one");
+        }
+        let slots = bytes.as_chunks::<SLOT_BYTES>().0;
+        let mut state = State { slots: slots.len().max(1), ..State::default() };
+        for (number, slot) in slots.iter().enumerate().skip(1).filter(|(_, slot)| !is_empty(*slot)) {
+            let Some((public_key, history)) = decode(slot) else {
+                bail!(
+                    "slot {number} is damaged; move the file away, and the cluster's slashing protection alone covers what it knew"
+                );
+            };
+            state.histories.insert(public_key, (number, history));
+        }
+        // The keyholder before may have been killed between a write and its sync.
+        file.sync_all()?;
+        File::open(path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new(".")))?
+            .sync_all()?;
+        Ok(Self { file: Some(Arc::new(file)), state: Mutex::new(state), ..Self::default() })
+    }
+
+    /// Judges a message and records it. Its signature must not leave before [`Self::synced`].
+    #[expect(clippy::disallowed_methods, reason = "the one place where a keyholder mints permits")]
+    pub(crate) fn judge(
+        &self,
+        public_key: PublicKey,
+        signable: &Signable,
+    ) -> std::result::Result<SignPermit, Violation> {
+        let mut state = self.lock();
+        let (number, before) = state.histories.get(&public_key).copied().unwrap_or((state.slots, History::default()));
+        let mut history = before;
+        let permit = SignPermit::from_watermarks(public_key, signable, &mut history)?;
+        if history == before {
+            return Ok(permit);
+        }
+        state.histories.insert(public_key, (number, history));
+        state.slots = state.slots.max(number + 1);
+        if let Some(file) = &self.file {
+            state.writes += 1;
+            if let Err(error) = file.write_all_at(&encode(&public_key, &history), (number * SLOT_BYTES) as u64) {
+                state.failure = Some(error);
+            }
+            self.written.notify_one();
+        }
+        Ok(permit)
+    }
+
+    /// Ends when all that is recorded now is on disk.
+    pub(crate) fn synced(&self) -> impl Future<Output = ()> + use<> {
+        let writes = self.lock().writes;
+        let mut synced = self.synced.subscribe();
+        async move {
+            if synced.wait_for(|synced| *synced >= writes).await.is_err() {
+                std::future::pending::<()>().await;
+            }
+        }
+    }
+
+    /// Syncs what is written, many records at once, until that fails.
+    pub(crate) async fn keep_syncing(&self) -> Result<std::convert::Infallible> {
+        let Some(file) = &self.file else { return std::future::pending().await };
+        loop {
+            self.written.notified().await;
+            let writes = {
+                let mut state = self.lock();
+                state.failure.take().map_or(Ok(state.writes), Err)?
+            };
+            let file = Arc::clone(file);
+            tokio::task::spawn_blocking(move || file.sync_data()).await??;
+            self.synced.send_replace(writes);
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn padded(bytes: &[u8]) -> [u8; SLOT_BYTES] {
+    let mut slot = [0; SLOT_BYTES];
+    slot[..bytes.len()].copy_from_slice(bytes);
+    slot
+}
+
+fn encode(public_key: &PublicKey, history: &History) -> [u8; SLOT_BYTES] {
+    let record = codec::encode(&(public_key, history));
+    let length = record.len().to_le_bytes()[0];
+    padded(&[&crc32fast::hash(&record).to_be_bytes()[..], &[length], &record].concat())
+}
+
+fn decode(slot: &[u8]) -> Option<(PublicKey, History)> {
+    let (checksum, rest) = slot.split_first_chunk()?;
+    let (length, rest) = rest.split_first()?;
+    let record = rest.get(..usize::from(*length))?;
+    codec::decode(record).ok().filter(|_| crc32fast::hash(record) == u32::from_be_bytes(*checksum))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use consigner_rules::{Root, SignedObject};
+    use futures::FutureExt as _;
+
+    const KEY: PublicKey = PublicKey([1; 48]);
+
+    fn vote(epoch: u64, root: u8) -> Signable {
+        let root = Root([root; 32]);
+        let checkpoint = (epoch, root);
+        let object = SignedObject::Attestation {
+            slot: 0,
+            index: 0,
+            beacon_block_root: root,
+            source: checkpoint,
+            target: checkpoint,
+        };
+        Signable { object, domain: root }
+    }
+
+    fn block(slot: u64, root: u8) -> Signable {
+        let root = Root([root; 32]);
+        let object =
+            SignedObject::Block { slot, proposer_index: 0, parent_root: root, state_root: root, body_root: root };
+        Signable { object, domain: root }
+    }
+
+    #[test]
+    fn the_largest_history_is_known_after_a_restart_and_after_a_crash_in_an_append() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("watermarks");
+        let watermarks = Watermarks::open(&path).unwrap();
+        assert!(
+            watermarks.judge(KEY, &vote(u64::MAX, 1)).is_ok() && watermarks.judge(KEY, &block(u64::MAX, 1)).is_ok()
+        );
+        assert!(Watermarks::open(&path).err().unwrap().to_string().contains("another keyholder"));
+        drop(watermarks);
+        let whole = std::fs::read(&path).unwrap();
+        for tail in [&[][..], &[0; SLOT_BYTES], &[7; 100]] {
+            std::fs::write(&path, [&whole, tail].concat()).unwrap();
+            let other = PublicKey([2; 48]);
+            assert!(Watermarks::open(&path).unwrap().judge(other, &block(1, 1)).is_ok());
+            let watermarks = Watermarks::open(&path).unwrap();
+            assert!(watermarks.judge(KEY, &vote(u64::MAX, 1)).is_ok(), "a repeat");
+            for (key, conflict) in [(KEY, vote(u64::MAX, 2)), (KEY, block(u64::MAX, 2)), (other, block(1, 2))] {
+                assert!(watermarks.judge(key, &conflict).is_err());
+            }
+        }
+    }
+
+    #[test]
+    fn a_damaged_or_foreign_file_is_refused_and_left_alone() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("watermarks");
+        drop(Watermarks::open(&path).unwrap().judge(KEY, &vote(3, 1)).unwrap());
+        let mut damaged = std::fs::read(&path).unwrap();
+        damaged[SLOT_BYTES + 20] ^= 1;
+        for (bytes, expected) in [(damaged, "slot 1 is damaged"), (b"notes".to_vec(), "holds something else")] {
+            std::fs::write(&path, &bytes).unwrap();
+            let error = Watermarks::open(&path).err().unwrap().to_string();
+            assert!(error.contains(expected), "{error}");
+            assert_eq!(std::fs::read(&path).unwrap(), bytes);
+        }
+    }
+
+    #[tokio::test]
+    async fn a_record_counts_once_it_is_synced_and_never_after_a_failed_write() {
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("watermarks");
+        let mut watermarks = Watermarks::open(&path).unwrap();
+        drop(watermarks.judge(KEY, &vote(3, 1)).unwrap());
+        assert!(watermarks.synced().now_or_never().is_none());
+        tokio::select! {
+            () = watermarks.synced() => {}
+            failed = watermarks.keep_syncing() => panic!("{failed:?}"),
+        }
+        watermarks.file = Some(Arc::new(File::open(&path).unwrap()));
+        drop(watermarks.judge(KEY, &vote(4, 1)).unwrap());
+        assert!(watermarks.keep_syncing().await.is_err());
+        assert!(watermarks.synced().now_or_never().is_none());
+    }
+}

@@ -1,0 +1,156 @@
+//! `keys.keyholder.*`: where the keys are if not in this process, and which enclave may have them.
+
+use super::resolve::Resolver;
+use consigner_base::error::{Context as _, Result};
+use consigner_base::pem;
+use consigner_keyholder::attestation::{Expected, Pcr, aws_root};
+use consigner_keyholder::socket::VSOCK_PORT;
+use consigner_rules::primitives::decode_fixed;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+const ADDRESS: &str = "keys.keyholder.address";
+const PCR0: &str = "keys.keyholder.pcr0";
+const PCR8: &str = "keys.keyholder.pcr8";
+const ROOT_CA: &str = "keys.keyholder.root-ca";
+
+/// The longest path of a Unix socket.
+const SOCKET_PATH_BYTES_MAX: usize = 107;
+
+/// See `keys.keyholder.*`.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct KeyholderConfig {
+    /// Where it is.
+    pub address: KeyholderAddress,
+    /// The enclave that it must be; `None` for a process.
+    pub enclave: Option<Measurements>,
+}
+
+/// Where a keyholder is.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum KeyholderAddress {
+    /// The node starts it.
+    Child,
+    /// It listens on this socket.
+    Unix(PathBuf),
+    /// It runs in the enclave with this context id, on this port.
+    Vsock(u32, u32),
+}
+
+/// What an attestation document must say.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Measurements {
+    /// The accepted images; any if empty.
+    pub pcr0: Vec<Pcr>,
+    /// The signer of the image.
+    pub pcr8: Option<Pcr>,
+    /// The root of the document's certificates; AWS's if not set.
+    pub root_ca: Option<PathBuf>,
+}
+
+impl Measurements {
+    /// Reads a PCR: 48 bytes of hexadecimal. Zeros, which debug enclaves and unsigned images have, prove nothing.
+    pub fn parse_pcr(text: &str) -> std::result::Result<Pcr, String> {
+        let allowed = "allowed are 96 hexadecimal digits, as `consigner keyholder image` prints them";
+        match decode_fixed(text.trim()) {
+            Ok(pcr) if pcr == [0; 48] => {
+                Err(format!("zeros are the mark of a debug enclave or an unsigned image; {allowed}"))
+            }
+            Ok(pcr) => Ok(pcr),
+            Err(why) => Err(format!("\"{text}\" does not fit: {why}; {allowed}")),
+        }
+    }
+
+    /// Reads the root's file.
+    pub fn expected(&self) -> Result<Expected> {
+        let read = |file: &Path| -> Result<Vec<u8>> {
+            Ok(pem::certificates(file)?.first().context("the file holds no certificate")?.to_vec())
+        };
+        let root = self.root_ca.as_deref().map_or_else(|| Ok(aws_root()), read)?;
+        Ok(Expected { root, pcr0: self.pcr0.clone(), pcr8: self.pcr8 })
+    }
+}
+
+impl KeyholderAddress {
+    fn parse(text: &str, base: &Path) -> std::result::Result<Self, String> {
+        let allowed =
+            "allowed is `child`, the path of a socket such as /run/consigner-keyholder.sock, or vsock:CID[:PORT]";
+        let unfit = || format!("\"{text}\" does not fit; {allowed}");
+        let lower = text.to_ascii_lowercase();
+        if lower == "child" {
+            return Ok(Self::Child);
+        }
+        if let Some(rest) = lower.strip_prefix("vsock:").map(|rest| rest.trim_start_matches('/')) {
+            let (cid, port) = rest.split_once(':').map_or((rest, Ok(VSOCK_PORT)), |(cid, port)| (cid, port.parse()));
+            return cid.parse().ok().zip(port.ok()).map(|(cid, port)| Self::Vsock(cid, port)).ok_or_else(unfit);
+        }
+        // A bare word is more likely a mistyped `child` than a file.
+        let path = text.strip_prefix("unix://").or_else(|| text.strip_prefix("unix:")).unwrap_or(text);
+        if !path.contains(['/', '.']) || path.contains(':') {
+            return Err(unfit());
+        }
+        let path = base.join(path);
+        if path.as_os_str().len() > SOCKET_PATH_BYTES_MAX {
+            return Err(format!(
+                "{} is longer than the {SOCKET_PATH_BYTES_MAX} bytes of a socket's path",
+                path.display()
+            ));
+        }
+        Ok(Self::Unix(path))
+    }
+}
+
+impl fmt::Display for KeyholderAddress {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Child => formatter.write_str("child"),
+            Self::Unix(path) => path.display().fmt(formatter),
+            Self::Vsock(cid, port) => write!(formatter, "vsock:{cid}:{port}"),
+        }
+    }
+}
+
+impl Resolver<'_> {
+    pub(super) fn keyholder(&mut self) -> Option<KeyholderConfig> {
+        if !self.is_set(ADDRESS) {
+            self.unused(|path| path.starts_with("keys.keyholder."), ADDRESS, "the keys stay in the node's process");
+            return None;
+        }
+        let base = self.settings.base();
+        let address = self.checked(ADDRESS, |texts| KeyholderAddress::parse(&texts.concat(), base));
+        let pcr0 = self.checked(PCR0, |texts| texts.iter().map(|text| Measurements::parse_pcr(text)).collect());
+        let pcr8 = self.checked(PCR8, |texts| Measurements::parse_pcr(&texts.concat()));
+        let is_measured = !self.settings.texts(PCR0).concat().is_empty() || self.is_set(PCR8);
+        let measurements = Measurements { pcr0: pcr0.unwrap_or_default(), pcr8, root_ca: self.path(ROOT_CA) };
+        if matches!(address, Some(KeyholderAddress::Vsock(..))) || measurements.root_ca.is_some() {
+            let why = format!("missing; name the enclave's image here, or its signer in {PCR8}");
+            self.require(is_measured, PCR0, why);
+        }
+        let is_attested_child = is_measured && address == Some(KeyholderAddress::Child);
+        self.require(!is_attested_child, ADDRESS, format!("a child cannot attest itself; remove {PCR0} and {PCR8}"));
+        Some(KeyholderConfig { address: address?, enclave: is_measured.then_some(measurements) })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_address_is_understood_or_refused() {
+        let parse = |text| KeyholderAddress::parse(text, Path::new("/etc")).map(|address| address.to_string());
+        for (text, expected) in [
+            ("Child", "child"),
+            ("vsock:16", "vsock:16:5000"),
+            ("vsock://16:7", "vsock:16:7"),
+            ("/run/k.sock", "/run/k.sock"),
+            ("unix:///run/k", "/run/k"),
+            ("k.sock", "/etc/k.sock"),
+        ] {
+            assert_eq!(parse(text).as_deref(), Ok(expected));
+        }
+        for text in ["", "true", "process", "vsock:", "vsock:x", "vsock:16:", "10.0.0.1:5000", &"/long".repeat(30)] {
+            assert!(parse(text).is_err(), "{text}");
+        }
+    }
+}

@@ -1,0 +1,184 @@
+//! Keeps a node connected to its keyholder, starts that if it is a child, and reports what either refuses.
+
+use crate::config::keyholder::{KeyholderAddress, KeyholderConfig};
+use crate::files;
+use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Outcome};
+use consigner_base::backoff::Backoff;
+use consigner_base::error::{Context as _, Error, Result};
+use consigner_keyholder::attestation::Expected;
+use consigner_keyholder::connection::{self, ConnectError};
+use consigner_keyholder::socket;
+use consigner_keyholder::tls::TlsKey;
+use consigner_keys::{KeyLoader, Keyholder};
+use consigner_net::LogThrottle;
+use consigner_rules::PublicKey;
+use metrics::counter;
+use std::os::fd::OwnedFd;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::io::AsyncReadExt as _;
+use tokio::net::UnixStream;
+use tokio::process::{Child, Command};
+
+pub(super) const REFUSALS: &str = "consigner_keyholder_refusals_total";
+pub(super) const CONNECTIONS: &str = "consigner_keyholder_connections_total";
+
+/// In the data directory: what the keyholder knows this node by, and the watermarks of a child.
+const NODE_KEY_FILE: &str = "keyholder-node.key";
+const WATERMARKS_FILE: &str = "keyholder-watermarks";
+
+const RETRY_FIRST: Duration = Duration::from_millis(20);
+const RETRY_MAX: Duration = Duration::from_secs(1);
+
+/// A connection that lasts this long was sound: the next attempt comes at once.
+const SOUND_AFTER: Duration = Duration::from_secs(1);
+
+/// How long a child that has closed its connection gets to say why.
+const LAST_WORDS: Duration = Duration::from_millis(200);
+
+/// A keyholder as the preflight has found it configured.
+pub(super) struct Configured {
+    pub(super) keyholder: Arc<Keyholder>,
+    address: KeyholderAddress,
+    expected: Option<Expected>,
+}
+
+impl Configured {
+    pub(super) fn load(config: &KeyholderConfig) -> Result<Self> {
+        let expected = config.enclave.as_ref().map(|enclave| enclave.expected()).transpose()?;
+        Ok(Self { keyholder: Keyholder::new(), address: config.address.clone(), expected })
+    }
+}
+
+/// The task that connects.
+pub(super) struct Link {
+    configured: Configured,
+    key_loader: Arc<KeyLoader>,
+    node_key: TlsKey,
+    watermarks: PathBuf,
+    reporter: Arc<Reporter>,
+}
+
+impl Link {
+    /// Call it once the data directory is this node's.
+    pub(super) fn new(
+        configured: Configured,
+        key_loader: Arc<KeyLoader>,
+        data_dir: &Path,
+        audit: Auditor,
+    ) -> Result<Self> {
+        let file = data_dir.join(NODE_KEY_FILE);
+        let node_key = node_key(&file).with_context(|| {
+            format!("{}, the node's key for its keyholder (remove it and restart the keyholder)", file.display())
+        })?;
+        let reporter = Arc::new(Reporter { audit, log: LogThrottle::new("refusals of and by the keyholder") });
+        let told = Arc::clone(&reporter);
+        configured.keyholder.report_to(Box::new(move |refusal, times| {
+            refusal
+                .label()
+                .into_iter()
+                .for_each(|label| told.report(label, &refusal.to_string(), refusal.key(), times));
+        }));
+        Ok(Self { configured, key_loader, node_key, watermarks: data_dir.join(WATERMARKS_FILE), reporter })
+    }
+
+    /// Connects again and again, for ever.
+    pub(super) async fn run(self) {
+        let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
+        let mut last = None;
+        loop {
+            let began = Instant::now();
+            let mut child = None;
+            let ended = self.connect_and_serve(&mut child).await;
+            let mut why = format!(
+                "{}: {}",
+                self.configured.address,
+                ended.as_ref().map_or_else(ToString::to_string, Clone::clone)
+            );
+            if let Some(words) = last_words(child).await {
+                why = format!("{why}; it said: {words}");
+            }
+            // An attempt that fails like the one before is counted, but is no news for log and audit.
+            let is_news = ended.is_ok() || last.as_ref() != Some(&why);
+            match ended.err().and_then(|error| error.label()) {
+                Some(label) if is_news => self.reporter.report(label, &why, None, 1),
+                Some(label) => counter!(REFUSALS, "reason" => label).increment(1),
+                None if is_news => tracing::error!(why, "no keyholder: this node signs nothing until it is back"),
+                None => {}
+            }
+            self.configured.keyholder.disconnect(why.clone());
+            last = Some(why);
+            if began.elapsed() >= SOUND_AFTER {
+                backoff.reset();
+            }
+            tokio::time::sleep(backoff.next_pause()).await;
+        }
+    }
+
+    /// Returns why the connection has ended.
+    async fn connect_and_serve(&self, child: &mut Option<Child>) -> std::result::Result<String, ConnectError> {
+        let stream = match &self.configured.address {
+            KeyholderAddress::Child => self.spawn(child),
+            KeyholderAddress::Unix(path) => UnixStream::connect(path).await,
+            KeyholderAddress::Vsock(cid, port) => socket::connect_vsock(*cid, *port).await,
+        };
+        let unreachable =
+            |error| ConnectError::Failed(Error::new(format!("it cannot be reached ({error}); does it run?")));
+        let expected = self.configured.expected.as_ref();
+        let (stream, identity) = connection::begin(stream.map_err(unreachable)?, &self.node_key, expected).await?;
+        counter!(CONNECTIONS).increment(1);
+        let address = self.configured.address.to_string();
+        let pid = child.as_ref().and_then(Child::id);
+        tracing::info!(address, pid, attested = expected.is_some(), "keyholder connected");
+        Ok(self.key_loader.use_keyholder(stream, identity).await)
+    }
+
+    /// Starts this very program, even if its file was replaced since. It ends when its connection does.
+    fn spawn(&self, child: &mut Option<Child>) -> std::io::Result<UnixStream> {
+        let (ours, theirs) = std::os::unix::net::UnixStream::pair()?;
+        let mut command = Command::new("/proc/self/exe");
+        command.arg0("consigner").args(["keyholder", "run", "--watermarks"]).arg(&self.watermarks).env_clear();
+        command.stdin(OwnedFd::from(theirs)).stdout(Stdio::null()).stderr(Stdio::piped());
+        *child = Some(command.kill_on_drop(true).spawn()?);
+        ours.set_nonblocking(true)?;
+        UnixStream::from_std(ours)
+    }
+}
+
+/// Ends a child, and returns why it could not start, if it has said so.
+async fn last_words(child: Option<Child>) -> Option<String> {
+    let mut child = child?;
+    let mut words = String::new();
+    let mut stderr = child.stderr.take()?.take(4096);
+    let _silent = tokio::time::timeout(LAST_WORDS, stderr.read_to_string(&mut words)).await;
+    let _ended_already = child.kill().await;
+    Some(words.split_whitespace().collect::<Vec<_>>().join(" ")).filter(|words| !words.is_empty())
+}
+
+/// It outlasts the node's process, so that a node can restart without its keyholder.
+fn node_key(file: &Path) -> Result<TlsKey> {
+    if !file.try_exists()? {
+        files::replace(file, &TlsKey::generate_pkcs8()?, files::SECRET)?;
+    }
+    TlsKey::from_pkcs8(&consigner_base::file::read(file, 1024)?)
+}
+
+struct Reporter {
+    audit: Auditor,
+    log: LogThrottle,
+}
+
+impl Reporter {
+    fn report(&self, label: &'static str, why: &str, key: Option<&PublicKey>, times: u64) {
+        counter!(REFUSALS, "reason" => label).increment(times);
+        if self.log.may_write() {
+            tracing::error!(reason = label, why, times, "a refusal between this node and its keyholder");
+        }
+        let actor = Actor::node();
+        let reason = if times == 1 { format!("{label}: {why}") } else { format!("{label}: {why} ({times} times)") };
+        let event = Event::new(&actor, Operation::Keyholder, Outcome::Refused, &reason).about(key);
+        self.audit.record_rate_limited(AuditRateLimit::Keyholder, &event);
+    }
+}
