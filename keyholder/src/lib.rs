@@ -6,9 +6,6 @@ mod attestation_tests;
 pub mod connection;
 pub mod enclave;
 pub mod envelope;
-pub mod envelope;
-#[cfg(test)]
-mod envelope_tests;
 #[cfg(test)]
 mod envelope_tests;
 pub mod identity;
