@@ -24,6 +24,7 @@ pub struct BenchArgs {
     /// Slots to simulate, back to back; a comparison takes 48
     #[arg(long, value_name = "N", default_value_t = 8)]
     #[arg(default_value_if("compare_postgres", "true", COMPARED_SLOTS))]
+    #[arg(default_value_if("compare_keyholder", "true", COMPARED_SLOTS))]
     #[arg(default_value_if("against", ArgPredicate::IsPresent, COMPARED_SLOTS))]
     slots: u64,
     /// Give every attester a different head: the worst case for the signer
@@ -43,6 +44,9 @@ pub struct BenchArgs {
     /// Compare with Web3Signer's slashing transaction on a temporary Postgres, alone and with a synchronous standby
     #[arg(long)]
     compare_postgres: bool,
+    /// Compare nodes with and without a keyholder; the form that does not run yet is started as a temporary cluster
+    #[arg(long)]
+    compare_keyholder: bool,
     /// Compare with a temporary cluster of another consigner program, such as an earlier release
     #[arg(long, value_name = "PROGRAM", value_parser = program)]
     against: Option<PathBuf>,
@@ -56,6 +60,7 @@ const COMPARED_SLOTS: &str = "48";
 
 const EXAMPLES: &str = "Examples:
   consigner bench --compare-postgres --against ./consigner-old   (starts all it needs; prints a Markdown table)
+  consigner bench --compare-keyholder --kills 0   (what a keyholder costs)
   consigner dev --dir /tmp/c --validators 10000   (in another terminal, until it prints `ready`)
   consigner bench --dir /tmp/c --validators 10000 --slots 8 --kills 10
 
@@ -82,8 +87,9 @@ async fn measure(args: BenchArgs) -> CommandResult {
         connections: args.connections.into(),
         kills: args.kills,
     };
-    if args.compare_postgres || args.against.is_some() {
-        let others = Others { postgres: args.compare_postgres, against: args.against };
+    if args.compare_postgres || args.compare_keyholder || args.against.is_some() {
+        let others =
+            Others { postgres: args.compare_postgres, keyholder: args.compare_keyholder, against: args.against };
         let comparison = compare::run(&options, &others, output::complain).await?;
         if args.json {
             output::json(&comparison);

@@ -27,6 +27,9 @@ pub struct DevArgs {
     /// File of hexadecimal secrets to import as well, one per line
     #[arg(long, value_name = "FILE")]
     raw_keys: Option<PathBuf>,
+    /// Keep each node's keys in a keyholder, a sandboxed process of its own; holds for this start only
+    #[arg(long)]
+    keyholder: bool,
     /// Demonstrate the cluster's guarantees step by step, then stop; exit 0 only if all of them held
     #[arg(long)]
     tour: bool,
@@ -47,6 +50,7 @@ pub struct DevArgs {
 const EXAMPLES: &str = "Examples:
   consigner dev
   consigner dev --tour
+  consigner dev --tour --keyholder
   consigner dev --dir /tmp/cluster --nodes 5 --base-port 9500 --validators 1000
 
 DIR/cluster.json says which processes run where and which certificates to use, e.g.
@@ -66,6 +70,7 @@ impl DevArgs {
             genesis_validators_root: self.genesis_validators_root,
             follower_requests: self.follower_requests,
             config_overlay: self.config_overlay,
+            keyholder: self.keyholder,
             tour: self.tour,
         })
     }

@@ -1,6 +1,7 @@
-//! Killing the leader of a development cluster and measuring how long nothing is signed.
+//! Killing the leader or the keyholders of a development cluster, and measuring how long nothing is signed.
 
 use crate::deployment::Deployment;
+use crate::processes::keyholder_of;
 use crate::signing::{Duty, Signed, sign};
 use bytes::Bytes;
 use consigner_api::client::{ClusterClient, admin};
@@ -81,6 +82,23 @@ pub async fn kill_leader(dir: &Path, mut duty: impl FnMut() -> Duty) -> Result<K
         tokio::time::sleep(RETRY_PAUSE).await;
     }
     Err(timed_out("a signature after the leader was killed"))
+}
+
+/// Kills the keyholder of every node, and returns how long it takes until all have a new one and are ready.
+pub(crate) async fn kill_keyholders(deployment: &Deployment) -> Result<Duration> {
+    let admin = deployment.admin()?;
+    let keyholders = || deployment.nodes.iter().filter_map(|node| keyholder_of(node.pid));
+    let killed: Vec<u32> = keyholders().collect();
+    killed.iter().for_each(|pid| signal_pid(*pid, Signal::KILL));
+    let begun = Instant::now();
+    while keyholders().filter(|pid| !killed.contains(pid)).count() < killed.len() || !not_ready(&admin).await.is_empty()
+    {
+        if begun.elapsed() > TIMEOUT {
+            return Err(timed_out("new keyholders"));
+        }
+        tokio::time::sleep(POLL).await;
+    }
+    Ok(begun.elapsed())
 }
 
 /// Waits until node `id` runs with a process id other than `pid` and every node is ready.

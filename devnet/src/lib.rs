@@ -6,6 +6,7 @@ pub mod dev;
 pub mod faults;
 mod history;
 mod output;
+mod processes;
 pub mod signing;
 #[cfg(test)]
 mod signing_tests;

@@ -27,7 +27,7 @@ fn script(dir: &Path, commands: &str) -> String {
 /// The temporary directory, from the line that says what is started in it.
 fn scratch(progress: &str) -> String {
     let path = progress.split_whitespace().find(|word| word.contains("/consigner-bench-")).expect(progress);
-    path.strip_suffix("/cluster").or_else(|| path.strip_suffix("/against")).unwrap().to_owned()
+    path.rsplit_once('/').unwrap().0.to_owned()
 }
 
 /// The command lines that name this directory.
@@ -105,6 +105,44 @@ fn a_running_cluster_is_measured_alone_and_beside_another_program() {
     assert_eq!(code, 1);
     assert!(progress.contains("ended with exit status: 2: no such command"), "{progress}");
     assert_nothing_is_left(&scratch(&progress));
+}
+
+#[test]
+fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = free_base_port(1).to_string();
+    let bench = ["bench", "--dir", dir.path().to_str().unwrap(), "--slots", "2", "--compare-keyholder"];
+    let cluster = ["--base-port", &port, "--nodes", "1", "--validators", "32"];
+
+    let mut dev = Dev::start(dir.path(), &cluster);
+    dev.until_ready();
+    let (code, json, progress) = output(&[&bench[..], &["--json"]].concat());
+    assert_eq!(code, 0, "{json}{progress}");
+    let comparison = &serde_json::from_str::<Value>(&json).unwrap()["comparison"];
+    for (number, name) in ["one_head", "distinct_roots", "batches"].into_iter().enumerate() {
+        let [without, with] = [0, 1].map(|side| &comparison["columns"][2 * number + side]);
+        assert_eq!([&without["name"], &with["name"]], [name, &format!("{name}_keyholder")]);
+        assert_eq!([&without["attestation"]["count"], &with["attestation"]["count"]], [2, 2]);
+        let cpu = |column: &Value| column["cpu_us_per_attestation"].as_f64().unwrap();
+        let in_keyholder = with["keyholder_cpu_us_per_attestation"].as_f64().unwrap();
+        assert!(0.0 < in_keyholder && in_keyholder < cpu(with), "{with}");
+        assert!(without.get("keyholder_cpu_us_per_attestation").is_none(), "{without}");
+        let added = comparison["keyholder"][number]["added_cpu_us"].as_f64().unwrap();
+        assert!((cpu(without) + added - cpu(with)).abs() < 0.01, "{comparison}");
+    }
+    assert_nothing_is_left(&scratch(&progress));
+    dev.signal(Signal::TERM);
+    dev.ended(STOP);
+
+    let mut dev = Dev::start(dir.path(), &[&cluster[..], &["--keyholder"]].concat());
+    dev.until_ready();
+    let (code, table, progress) = output(&bench);
+    assert_eq!(code, 0, "{table}{progress}");
+    for expected in
+        ["| one head | one head, no keyholder |", "| of it in keyholders, µs |", "With a keyholder (batches"]
+    {
+        assert!(table.contains(expected), "{table}");
+    }
 }
 
 #[test]

@@ -105,18 +105,18 @@ fn commands_answer(dir: &Path) {
 }
 
 #[test]
-fn the_tour_holds_twice_on_one_directory() {
+fn the_tour_holds_on_one_directory_with_keyholders_and_then_without() {
     let dir = tempfile::tempdir().unwrap();
     let port = free_base_port(3).to_string();
     let raw_keys = dir.path().join("raw-keys");
     std::fs::write(&raw_keys, format!("# one key\n0x{}01\n", "00".repeat(31))).unwrap();
     let arguments = ["--base-port", &port, "--validators", "0", "--raw-keys", raw_keys.to_str().unwrap(), "--tour"];
-    for _ in 0..2 {
-        let mut dev = Dev::start(dir.path(), &arguments);
+    for (flags, promises) in [(&["--keyholder"][..], 12), (&[], 11)] {
+        let mut dev = Dev::start(dir.path(), &[&arguments, flags].concat());
         let status = dev.ended(START);
         let printed = dev.printed.join("\n");
         assert_eq!(status.code(), Some(0), "{printed}");
-        assert!(printed.contains("all 11 promises held"), "{printed}");
+        assert!(printed.contains(&format!("all {promises} promises held")), "{printed}");
         // The public key of the secret 1 is the generator of G1.
         assert!(printed.contains("0x97f1d3a73197d7942695638c4fa9ac0fc3688c4f9774b905a14e3a3f171bac58"), "{printed}");
     }

@@ -1,5 +1,6 @@
 //! CPU time of servers, from `/proc`, and of one plain signature.
 
+use crate::processes::{children, numbered, stat};
 use consigner_base::error::{Context as _, Result};
 use consigner_keys::development::ReferenceSigner;
 use consigner_rules::Root;
@@ -24,9 +25,6 @@ const BASELINES_PER_SLOT: u8 = 16;
 
 /// The fields `utime`, `stime`, `cutime` and `cstime` of `stat`, counted from the one after the name.
 const TIME_FIELDS: std::ops::Range<usize> = 11..15;
-
-/// The field `ppid`, likewise.
-const PARENT_FIELD: usize = 1;
 
 /// Counts the CPU time of a process.
 ///
@@ -91,8 +89,7 @@ fn read(pid: u32, with_children: bool) -> Result<(Duration, BTreeMap<u32, Durati
     let mut at_least = ticks(fields.get(TIME_FIELDS).unwrap_or_default().iter().sum());
     let mut all = threads(pid);
     if with_children {
-        let is_child = |other: &u32| stat(*other).is_some_and(|stat| stat.get(PARENT_FIELD) == Some(&pid.into()));
-        for (tid, used) in numbered("/proc").filter(is_child).flat_map(threads) {
+        for (tid, used) in children(pid).flat_map(threads) {
             at_least += used;
             all.insert(tid, used);
         }
@@ -164,13 +161,6 @@ pub fn plain_signatures(slot: u64) -> Vec<f64> {
     (0..BASELINES_PER_SLOT).map(time).collect()
 }
 
-/// The fields of `/proc/PID/stat` after the name, which may hold anything; 0 for those that are no count.
-fn stat(pid: u32) -> Option<Vec<u64>> {
-    let text = std::fs::read(format!("/proc/{pid}/stat")).ok()?;
-    let text = String::from_utf8_lossy(&text);
-    Some(text.rsplit_once(')')?.1.split_ascii_whitespace().map(|field| field.parse().unwrap_or(0)).collect())
-}
-
 /// Time on a CPU, user and system, by thread id. Skips threads that exit meanwhile.
 fn threads(pid: u32) -> BTreeMap<u32, Duration> {
     let used = |tid: u32| {
@@ -178,11 +168,6 @@ fn threads(pid: u32) -> BTreeMap<u32, Duration> {
         Some((tid, Duration::from_nanos(text.split_ascii_whitespace().next()?.parse().ok()?)))
     };
     numbered(&format!("/proc/{pid}/task")).filter_map(used).collect()
-}
-
-/// The entries of a directory whose names are numbers.
-fn numbered(dir: &str) -> impl Iterator<Item = u32> + use<> {
-    std::fs::read_dir(dir).into_iter().flatten().filter_map(|entry| entry.ok()?.file_name().to_str()?.parse().ok())
 }
 
 /// `USER_HZ` is 100 on every architecture that Rust supports.

@@ -31,12 +31,18 @@ pub struct Report {
     pub signatures_per_second: f64,
     /// By duty.
     pub duties: BTreeMap<&'static str, Duty>,
-    /// CPU microseconds per signature, by node.
+    /// CPU microseconds per signature, by node, with those of its keyholder.
     pub node_cpu_us_per_signature: BTreeMap<u64, f64>,
     /// The sum over all nodes.
     pub cpu_us_per_signature: f64,
     /// CPU microseconds per attestation, summed over all nodes: the bursts and the work that they leave behind.
     pub cpu_us_per_attestation: f64,
+    /// The part of `cpu_us_per_signature` that keyholders used; absent without any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keyholder_cpu_us_per_signature: Option<f64>,
+    /// Their part of `cpu_us_per_attestation`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keyholder_cpu_us_per_attestation: Option<f64>,
     /// Median CPU time of one plain BLS signature, measured between the slots.
     pub plain_bls_us: f64,
     /// `cpu_us_per_attestation / plain_bls_us`.
@@ -142,6 +148,10 @@ pub(super) fn put_together(
         cpu_us_per_signature: node_cpu_us_per_signature.values().sum(),
         node_cpu_us_per_signature,
         cpu_us_per_attestation,
+        keyholder_cpu_us_per_signature: measured.keyholder_cpu.map(|used| per(used.as_secs_f64() * 1e6, signatures)),
+        keyholder_cpu_us_per_attestation: measured
+            .keyholder_attestation_cpu
+            .map(|used| per(used.as_secs_f64() * 1e6, count("attestation"))),
         plain_bls_us,
         attestation_ratio: if plain_bls_us > 0.0 { cpu_us_per_attestation / plain_bls_us } else { 0.0 },
         leader_fsyncs_per_slashable_signature: counters.map(|counters| per(counters.leader_fsyncs, slashable)),
@@ -203,6 +213,13 @@ impl Report {
             "CPU us per attestation, all nodes: {:.0}; one plain BLS signature: {:.0}; ratio {:.2}",
             self.cpu_us_per_attestation, self.plain_bls_us, self.attestation_ratio
         ));
+        if let Some((signature, attestation)) =
+            self.keyholder_cpu_us_per_signature.zip(self.keyholder_cpu_us_per_attestation)
+        {
+            lines.push(format!(
+                "of those in keyholders: {signature:.0} per signature, {attestation:.0} per attestation"
+            ));
+        }
         if let Some(fsyncs) = self.leader_fsyncs_per_slashable_signature {
             lines.push(format!("leader fsyncs per slashable signature: {fsyncs:.3}"));
         }

@@ -6,6 +6,7 @@ use crate::deployment::Deployment;
 use crate::dev::Layout;
 use crate::faults;
 use crate::history::first_free_epoch;
+use crate::processes::keyholder_of;
 use crate::signing::{Chain, Duty, Vote, public_keys};
 use bytes::Bytes;
 use consigner_base::bail;
@@ -45,10 +46,14 @@ pub struct Shape {
 pub struct Measured {
     /// By duty.
     pub tallies: BTreeMap<&'static str, Tally>,
-    /// CPU time of each node over all slots.
+    /// CPU time of each node over all slots, with that of its keyholder.
     pub cpu: BTreeMap<u64, Duration>,
     /// CPU time of all servers for the attestations alone.
     pub attestation_cpu: Duration,
+    /// The part of `cpu` that keyholders used, if there are any.
+    pub keyholder_cpu: Option<Duration>,
+    /// Their part of `attestation_cpu`.
+    pub keyholder_attestation_cpu: Option<Duration>,
     /// The p99 of each slot's attestations.
     pub slot_p99_us: Vec<f64>,
 }
@@ -90,8 +95,10 @@ pub struct Cluster {
     first_epoch: Epoch,
     /// Slots so far.
     played: u64,
+    nodes: usize,
+    /// The node that each meter counts for.
     node_ids: Vec<u64>,
-    /// In the order of `node_ids`.
+    /// Of the nodes, then of their keyholders.
     meters: Vec<Meter>,
 }
 
@@ -107,6 +114,9 @@ impl Cluster {
             bail!("the cluster holds only {} keys: start `consigner dev` with --validators {asked}", keys.len());
         }
         keys.truncate(asked);
+        let keyholders = deployment.nodes.iter().filter_map(|node| Some((node.id, keyholder_of(node.pid)?)));
+        let servers: Vec<(u64, u32)> =
+            deployment.nodes.iter().map(|node| (node.id, node.pid)).chain(keyholders).collect();
         Ok(Self {
             dir: dir.to_owned(),
             first_epoch: first_free_epoch(&deployment.admin()?, &chain).await?,
@@ -114,14 +124,20 @@ impl Cluster {
             load: Load::new(&deployment, connections)?,
             keys,
             played: 0,
-            node_ids: deployment.nodes.iter().map(|node| node.id).collect(),
-            meters: deployment.nodes.iter().map(|node| Meter::start(node.pid, false)).collect::<Result<_>>()?,
+            nodes: deployment.nodes.len(),
+            node_ids: servers.iter().map(|(id, _)| *id).collect(),
+            meters: servers.iter().map(|(_, pid)| Meter::start(*pid, false)).collect::<Result<_>>()?,
         })
     }
 
     /// The validators that take part.
     pub fn keys(&self) -> &[PublicKey] {
         &self.keys
+    }
+
+    /// Whether its nodes have started keyholders.
+    pub const fn has_keyholders(&self) -> bool {
+        self.meters.len() > self.nodes
     }
 
     /// Opens all connections, and triggers the public key check that each node does once before a key's first
@@ -159,6 +175,7 @@ impl Cluster {
         };
         let cpu = self.settle(measured).await?;
         measured.add_attestations(&attestations.tally, &cpu);
+        self.add_keyholders(&cpu, &mut measured.keyholder_attestation_cpu);
 
         let committee = self.share(number, SYNC_SHARE);
         measured.add("sync_message", &self.all(&committee, &self.chain.sync_message(slot, 1), shape).await.tally);
@@ -170,7 +187,8 @@ impl Cluster {
     /// Waits for the next flush, and returns the CPU time of each node's flushes since the previous call.
     pub async fn flushes(&mut self) -> Result<BTreeMap<u64, Duration>> {
         tokio::time::sleep(FLUSH_WAIT).await;
-        self.node_ids.iter().zip(&mut self.meters).map(|(id, meter)| Ok((*id, meter.flushing()?))).collect()
+        let nodes = self.node_ids.iter().zip(&mut self.meters).take(self.nodes);
+        nodes.map(|(id, meter)| Ok((*id, meter.flushing()?))).collect()
     }
 
     /// Kills the leader so many times, and returns the gap until the next signature after each.
@@ -220,7 +238,13 @@ impl Cluster {
     async fn settle(&mut self, measured: &mut Measured) -> Result<Vec<Duration>> {
         let used = settle(&mut self.meters).await?;
         self.node_ids.iter().zip(&used).for_each(|(id, used)| *measured.cpu.entry(*id).or_default() += *used);
+        self.add_keyholders(&used, &mut measured.keyholder_cpu);
         Ok(used)
+    }
+
+    /// Adds the keyholders' part of what the meters have counted.
+    fn add_keyholders(&self, used: &[Duration], sum: &mut Option<Duration>) {
+        used[self.nodes..].iter().for_each(|used| *sum.get_or_insert_default() += *used);
     }
 
     fn share(&self, number: u64, parts: u64) -> Vec<PublicKey> {

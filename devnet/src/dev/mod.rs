@@ -61,6 +61,8 @@ pub struct DevOptions {
     pub follower_requests: String,
     /// YAML merged over every node's configuration.
     pub config_overlay: Option<PathBuf>,
+    /// Each node starts a keyholder for its keys.
+    pub keyholder: bool,
     /// Demonstrate the cluster's guarantees, then stop.
     pub tour: bool,
 }

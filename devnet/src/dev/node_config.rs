@@ -69,6 +69,9 @@ fn tree(plan: &Plan, options: &DevOptions, id: u64) -> Tree {
     }
     set("limits.failed-credentials.free", "0".into());
     set("keys.sealer.local.key-file", "../sealing.key".into());
+    if options.keyholder {
+        set("keys.keyholder.address", "child".into());
+    }
     set("keys.import.interop-count", options.validators.to_string());
     if let Some(file) = &options.raw_keys {
         set("keys.import.raw-keys-file", file.display().to_string());

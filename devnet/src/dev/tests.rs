@@ -16,6 +16,7 @@ fn options(dir: &Path) -> DevOptions {
         genesis_validators_root: None,
         follower_requests: "auto".to_owned(),
         config_overlay: None,
+        keyholder: false,
         tour: false,
     }
 }

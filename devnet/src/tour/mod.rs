@@ -7,6 +7,7 @@ mod steps;
 use crate::deployment::Deployment;
 use crate::history::first_free_epoch;
 use crate::output;
+use crate::processes::keyholder_of;
 use crate::signing::Chain;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
@@ -73,6 +74,7 @@ async fn prepare(dir: &Path, chain: Chain, follower_requests: &str) -> Result<To
     Ok(Tour {
         dir: dir.to_owned(),
         nodes: deployment.nodes.len(),
+        has_keyholders: deployment.nodes.iter().any(|node| keyholder_of(node.pid).is_some()),
         follower_requests: follower_requests.to_owned(),
         chain,
         admin,

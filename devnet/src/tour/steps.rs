@@ -25,6 +25,7 @@ const GAP_MAX: Duration = Duration::from_secs(10);
 pub(super) struct Tour {
     pub dir: PathBuf,
     pub nodes: usize,
+    pub has_keyholders: bool,
     pub follower_requests: String,
     pub chain: Chain,
     pub admin: ClusterClient,
@@ -48,6 +49,9 @@ impl Tour {
             scorecard.step(second_block, self.double_block().await);
         } else {
             scorecard.skip(second_block, "this network's forks send whole blocks");
+        }
+        if self.has_keyholders {
+            scorecard.step("signing resumes after the keyholders are killed", self.kill_keyholders().await);
         }
         match self.kill().await {
             Ok(kill) => {
@@ -153,6 +157,11 @@ impl Tour {
             }
         }
         Ok(format!("412 {words}"))
+    }
+
+    async fn kill_keyholders(&self) -> Seen {
+        let took = faults::kill_keyholders(&Deployment::read(&self.dir)?).await?;
+        Ok(format!("SIGKILL; every node is ready {} ms later; {}", took.as_millis(), self.repeat().await?))
     }
 
     async fn kill(&self) -> Result<Kill> {

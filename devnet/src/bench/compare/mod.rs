@@ -1,4 +1,4 @@
-//! Runs the same slots on a cluster, on a cluster of another program, and on Postgres, and puts them in one table.
+//! Runs the same slots on a cluster, on one with keyholders or of another program, and on Postgres, for one table.
 //!
 //! The sides take turns slot by slot, so that noise on the machine hits all alike.
 
@@ -41,39 +41,43 @@ const WARM_UP_SLOTS: u64 = 2;
 /// A cluster on loopback that takes longer to answer does not run.
 const PROBE: Duration = Duration::from_secs(5);
 
+/// The number of the cluster that the others are compared with.
+const OURS: usize = 0;
+
 /// What the cluster is compared with.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Others {
     /// The slashing check of a usual signer on Postgres, alone and with a synchronous standby.
     pub postgres: bool,
+    /// A cluster with keyholders, or without if ours has them.
+    pub keyholder: bool,
     /// Another `consigner` program.
     pub against: Option<PathBuf>,
 }
 
 /// A column of the table, while it is measured.
 struct Side {
-    name: &'static str,
+    name: String,
     title: String,
     target: Target,
     measured: Measured,
 }
 
 enum Target {
-    Ours(Shape),
-    Against(Box<Cluster>, Shape),
+    /// The cluster of this number; [`OURS`] is the first.
+    Cluster(usize, Shape),
     #[cfg(feature = "postgres")]
     Postgres(postgres::Database),
 }
 
 impl Side {
-    fn new(name: &'static str, title: impl Into<String>, target: Target) -> Self {
-        Self { name, title: title.into(), target, measured: Measured::default() }
+    fn new(name: impl Into<String>, title: impl Into<String>, target: Target) -> Self {
+        Self { name: name.into(), title: title.into(), target, measured: Measured::default() }
     }
 
-    async fn play(&mut self, ours: &mut Cluster) -> Result<()> {
+    async fn play(&mut self, clusters: &mut [Cluster]) -> Result<()> {
         match &mut self.target {
-            Target::Ours(shape) => ours.play(*shape, &mut self.measured).await,
-            Target::Against(cluster, shape) => cluster.play(*shape, &mut self.measured).await,
+            Target::Cluster(number, shape) => clusters[*number].play(*shape, &mut self.measured).await,
             #[cfg(feature = "postgres")]
             Target::Postgres(database) => database.play(&mut self.measured).await,
         }
@@ -108,20 +112,30 @@ async fn compare(options: &BenchOptions, others: &Others, scratch: &mut Scratch,
     if others.postgres && !cfg!(feature = "postgres") {
         bail!("--compare-postgres: this program was built without Postgres (feature `postgres`)");
     }
-    let mut ours = if running.is_some() {
+    let program = std::env::current_exe()?;
+    let ours = if running.is_some() {
         say(&format!("using the cluster that runs in {}", options.dir.display()));
         Cluster::open(&options.dir, options.validators, options.connections).await?
     } else {
-        setup.cluster(&std::env::current_exe()?, "cluster", options.validators.unwrap_or(VALIDATORS).max(1)).await?
+        setup.cluster(&program, "cluster", options.validators.unwrap_or(VALIDATORS).max(1), false).await?
     };
     let validators = ours.keys().len();
-    let mut sides = our_sides(options);
-    ours.warm_up((WARM_UP_SLOTS + options.slots).saturating_mul(sides.len() as u64)).await;
+    let mut clusters = vec![ours];
+    if others.keyholder {
+        clusters.push(setup.cluster(&program, "twin", validators, !clusters[OURS].has_keyholders()).await?);
+    }
+    let loads = loads(options);
+    for cluster in &clusters {
+        cluster.warm_up((WARM_UP_SLOTS + options.slots).saturating_mul(loads.len() as u64)).await;
+    }
+    let mut sides: Vec<Side> = loads.iter().flat_map(|load| load.sides(&clusters)).collect();
+    let twins = if others.keyholder { sides.len() } else { 0 };
     if let Some(program) = &others.against {
-        let cluster = setup.cluster(program, "against", validators).await?;
+        let cluster = setup.cluster(program, "against", validators, false).await?;
         cluster.warm_up(WARM_UP_SLOTS + options.slots).await;
         let shape = Shape { distinct_roots: options.distinct_roots, batch: None };
-        sides.push(Side::new("against", table::title_of(program), Target::Against(Box::new(cluster), shape)));
+        sides.push(Side::new("against", table::title_of(program), Target::Cluster(clusters.len(), shape)));
+        clusters.push(cluster);
     }
     #[cfg(feature = "postgres")]
     let postgres = match &installation {
@@ -132,42 +146,68 @@ async fn compare(options: &BenchOptions, others: &Others, scratch: &mut Scratch,
     let postgres: Option<PostgresSetup> = None;
 
     say(&format!("measuring {} slots on each of {} sides", options.slots, sides.len()));
-    take_turns(&mut ours, &mut sides, WARM_UP_SLOTS).await?;
+    take_turns(&mut clusters, &mut sides, WARM_UP_SLOTS).await?;
     sides.iter_mut().for_each(|side| side.measured = Measured::default());
     let before = cpu::CoreTime::now();
-    let plain_us = take_turns(&mut ours, &mut sides, options.slots).await?;
+    let plain_us = take_turns(&mut clusters, &mut sides, options.slots).await?;
     let steal_percent = cpu::CoreTime::now().steal_percent(before);
     let kills = options.kills.unwrap_or(if running.is_some() { 0 } else { KILLS });
     if kills > 0 {
         say(&format!("killing the leader {kills} times"));
     }
-    let kills = Kills::of(ours.kill_leaders(kills).await?);
+    let kills = Kills::of(clusters[OURS].kill_leaders(kills).await?);
 
     let single = BenchOptions { batch: None, ..options.clone() };
     let report = |side: &Side, kills| report::put_together(&single, validators, &side.measured, &plain_us, None, kills);
-    let column = |side: &Side| Column::new(side.name, &side.title, &report(side, None), &side.measured);
+    let column = |side: &Side| Column::new(&side.name, &side.title, &report(side, None), &side.measured);
     let in_memory = is_in_memory(setup.scratch.path()) || (running.is_some() && is_in_memory(&options.dir));
-    let comparison = Sides::new(setup.nodes, sides.iter().map(column).collect(), postgres, in_memory, steal_percent);
+    let comparison =
+        Sides::new(setup.nodes, sides.iter().map(column).collect(), twins, postgres, in_memory, steal_percent);
     Ok(Comparison { report: report(&sides[0], kills), comparison })
 }
 
-/// The columns of our cluster. The first is what the other program runs too.
-fn our_sides(options: &BenchOptions) -> Vec<Side> {
-    let mut sides = vec![
-        Side::new("one_head", "one head", Target::Ours(Shape { distinct_roots: false, batch: None })),
-        Side::new("distinct_roots", "all roots distinct", Target::Ours(Shape { distinct_roots: true, batch: None })),
-    ];
+/// A way to ask.
+struct Load {
+    name: &'static str,
+    title: String,
+    shape: Shape,
+}
+
+impl Load {
+    /// Its column on our cluster, and next to it that on the twin, if there is one.
+    fn sides(&self, clusters: &[Cluster]) -> Vec<Side> {
+        let Self { name, title, shape } = self;
+        let side = |(number, cluster): (usize, &Cluster)| {
+            let target = Target::Cluster(number, *shape);
+            match (number, cluster.has_keyholders()) {
+                (OURS, _) => Side::new(*name, title, target),
+                (_, true) => Side::new(format!("{name}_keyholder"), format!("{title}, keyholder"), target),
+                (_, false) => Side::new(format!("{name}_no_keyholder"), format!("{title}, no keyholder"), target),
+            }
+        };
+        clusters.iter().enumerate().map(side).collect()
+    }
+}
+
+/// The loads of our cluster. The first is what the other program gets too.
+fn loads(options: &BenchOptions) -> Vec<Load> {
+    let load = |name, title: &str, distinct_roots, batch| Load {
+        name,
+        title: title.to_owned(),
+        shape: Shape { distinct_roots, batch },
+    };
+    let mut loads =
+        vec![load("one_head", "one head", false, None), load("distinct_roots", "all roots distinct", true, None)];
     if options.distinct_roots {
-        sides.reverse();
+        loads.reverse();
     }
     let size = options.batch.unwrap_or(BATCH);
-    let shape = Shape { distinct_roots: false, batch: Some(size) };
-    sides.push(Side::new("batches", format!("batches of {size}"), Target::Ours(shape)));
-    sides
+    loads.push(load("batches", &format!("batches of {size}"), false, Some(size)));
+    loads
 }
 
 /// Gives each side so many slots, and returns the baseline that was timed between them.
-async fn take_turns(ours: &mut Cluster, sides: &mut [Side], slots: u64) -> Result<Vec<f64>> {
+async fn take_turns(clusters: &mut [Cluster], sides: &mut [Side], slots: u64) -> Result<Vec<f64>> {
     let mut plain_us = Vec::new();
     for number in 0..slots {
         let mut order: Vec<&mut Side> = sides.iter_mut().collect();
@@ -176,19 +216,16 @@ async fn take_turns(ours: &mut Cluster, sides: &mut [Side], slots: u64) -> Resul
             order.reverse();
         }
         for side in order {
-            side.play(ours).await?;
+            side.play(clusters).await?;
         }
         plain_us.extend(cpu::plain_signatures(number));
     }
-    let flushes = ours.flushes().await?;
-    let parts = u32::try_from(sides.iter().filter(|side| matches!(side.target, Target::Ours(_))).count())?;
-    for side in sides {
-        match &mut side.target {
-            Target::Ours(_) => side.measured.add_flushes(&flushes, parts),
-            Target::Against(cluster, _) => side.measured.add_flushes(&cluster.flushes().await?, 1),
-            #[cfg(feature = "postgres")]
-            Target::Postgres(_) => {}
-        }
+    for (number, cluster) in clusters.iter_mut().enumerate() {
+        let flushes = cluster.flushes().await?;
+        let is_on_it = |side: &&mut Side| matches!(side.target, Target::Cluster(on, _) if on == number);
+        let on_it: Vec<&mut Side> = sides.iter_mut().filter(is_on_it).collect();
+        let parts = u32::try_from(on_it.len())?;
+        on_it.into_iter().for_each(|side| side.measured.add_flushes(&flushes, parts));
     }
     Ok(plain_us)
 }
@@ -210,7 +247,7 @@ struct Setup<'s> {
 
 impl Setup<'_> {
     /// Runs `PROGRAM dev` until it is ready.
-    async fn cluster(&mut self, program: &Path, name: &str, validators: usize) -> Result<Cluster> {
+    async fn cluster(&mut self, program: &Path, name: &str, validators: usize, keyholder: bool) -> Result<Cluster> {
         let dir = self.scratch.path().join(name);
         let nodes = self.nodes;
         (self.say)(&format!("starting {} with {validators} validators in {}", program.display(), dir.display()));
@@ -218,6 +255,7 @@ impl Setup<'_> {
         let mut dev = Command::new(program);
         dev.args(["dev", "--nodes", &nodes.to_string(), "--validators", &validators.to_string()]);
         dev.args(["--base-port", &port.to_string(), "--dir"]).arg(&dir);
+        dev.args(keyholder.then_some("--keyholder"));
         let dev = self.scratch.spawn(dev, Signal::TERM)?;
         dev.until(async |dev| dev.output().lines().any(|line| line.starts_with("ready"))).await?;
         Cluster::open(&dir, Some(validators), self.options.connections).await

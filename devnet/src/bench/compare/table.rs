@@ -26,19 +26,30 @@ pub(super) struct Sides {
     /// The first column's attestations over those of the other program.
     #[serde(skip_serializing_if = "Option::is_none")]
     against: Option<Ratios>,
+    /// For each load, what a keyholder adds.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    keyholder: Vec<KeyholderCost>,
     #[serde(skip_serializing_if = "Option::is_none")]
     postgres: Option<PostgresSetup>,
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub(super) struct Column {
-    name: &'static str,
+    name: String,
     title: String,
     attestation: Option<Duty>,
     /// The median of each slot's p99. The p99 of all attestations is that of the worst slot or two, and varies more.
     median_slot_p99_us: f64,
     cpu_us_per_attestation: f64,
-    /// In plain signatures.
+    /// The part of it that keyholders used.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keyholder_cpu_us_per_attestation: Option<f64>,
+    /// Over all duties; absent for Postgres.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    cpu_us_per_signature: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    keyholder_cpu_us_per_signature: Option<f64>,
+    /// An attestation's CPU time in plain signatures.
     attestation_ratio: f64,
     /// Absent for Postgres, which gets attestations only.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -56,6 +67,18 @@ struct Ratios {
     cpu_ratio: f64,
 }
 
+/// Attestations with a keyholder, against those without.
+#[derive(Debug, Clone, PartialEq, Serialize)]
+struct KeyholderCost {
+    /// Of our cluster's column.
+    name: String,
+    title: String,
+    added_cpu_us: f64,
+    added_p50_us: f64,
+    #[serde(flatten)]
+    ratios: Ratios,
+}
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub(super) struct PostgresSetup {
     pub version: String,
@@ -67,9 +90,12 @@ pub(super) struct PostgresSetup {
 /// The label of a row, and its cell in a column.
 type Row = (&'static str, fn(&Column) -> Option<String>);
 
-const ROWS: [Row; 6] = [
+const ROWS: [Row; 9] = [
     ("CPU per attestation, all servers, µs", |column| Some(format!("{:.0}", column.cpu_us_per_attestation))),
     ("in plain BLS signatures", |column| Some(format!("{:.2}", column.attestation_ratio))),
+    ("of it in keyholders, µs", |column| Some(format!("{:.0}", column.keyholder_cpu_us_per_attestation?))),
+    ("CPU per signature of any duty, µs", |column| Some(format!("{:.0}", column.cpu_us_per_signature?))),
+    ("of it in keyholders, µs", |column| Some(format!("{:.0}", column.keyholder_cpu_us_per_signature?))),
     ("attestations per second", |column| Some(format!("{:.0}", column.attestation.as_ref()?.per_second))),
     ("attestation p50/p99, ms", |column| column.attestation.as_ref().map(latencies)),
     ("p99 of the median slot, ms", |column| Some(milliseconds(column.median_slot_p99_us))),
@@ -77,13 +103,16 @@ const ROWS: [Row; 6] = [
 ];
 
 impl Column {
-    pub(super) fn new(name: &'static str, title: &str, report: &Report, measured: &Measured) -> Self {
+    pub(super) fn new(name: &str, title: &str, report: &Report, measured: &Measured) -> Self {
         Self {
-            name,
+            name: name.to_owned(),
             title: title.to_owned(),
             attestation: report.duties.get("attestation").cloned(),
             median_slot_p99_us: median(&measured.slot_p99_us),
             cpu_us_per_attestation: report.cpu_us_per_attestation,
+            keyholder_cpu_us_per_attestation: report.keyholder_cpu_us_per_attestation,
+            cpu_us_per_signature: (!measured.cpu.is_empty()).then_some(report.cpu_us_per_signature),
+            keyholder_cpu_us_per_signature: report.keyholder_cpu_us_per_signature,
             attestation_ratio: report.attestation_ratio,
             block: report.duties.get("block").cloned(),
             errors: report.errors,
@@ -100,17 +129,33 @@ impl Column {
     }
 }
 
+impl KeyholderCost {
+    fn of([ours, twin]: &[Column; 2]) -> Option<Self> {
+        let [without, with] = if twin.keyholder_cpu_us_per_attestation.is_some() { [ours, twin] } else { [twin, ours] };
+        Some(Self {
+            name: ours.name.clone(),
+            title: ours.title.clone(),
+            added_cpu_us: with.cpu_us_per_attestation - without.cpu_us_per_attestation,
+            added_p50_us: with.attestation.as_ref()?.p50_us as f64 - without.attestation.as_ref()?.p50_us as f64,
+            ratios: with.over(without)?,
+        })
+    }
+}
+
 impl Sides {
+    /// The first `twins` columns are pairs of one load, with and without keyholders.
     pub(super) fn new(
         nodes: usize,
         columns: Vec<Column>,
+        twins: usize,
         postgres: Option<PostgresSetup>,
         in_memory: bool,
         steal_percent: u64,
     ) -> Self {
         let against = columns.iter().find(|column| column.name == "against").and_then(|other| columns[0].over(other));
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        Self { cores, nodes, in_memory, steal_percent, columns, against, postgres }
+        let keyholder = columns[..twins].as_chunks().0.iter().filter_map(KeyholderCost::of).collect();
+        Self { cores, nodes, in_memory, steal_percent, columns, against, keyholder, postgres }
     }
 }
 
@@ -137,13 +182,14 @@ impl Comparison {
             line("", &|column| column.title.clone()),
             format!("|{}", "---|".repeat(columns.len() + 1)),
         ];
-        lines.extend(ROWS.map(|(label, cell)| line(label, &|column| cell(column).unwrap_or_else(|| "-".to_owned()))));
+        let rows = ROWS.iter().filter(|(_, cell)| columns.iter().any(|column| cell(column).is_some()));
+        lines.extend(rows.map(|(label, cell)| line(label, &|column| cell(column).unwrap_or_else(|| "-".to_owned()))));
         lines.extend(self.notes().iter().map(|note| format!("\n{note}")));
         lines.join("\n")
     }
 
     fn notes(&self) -> Vec<String> {
-        let Sides { columns, against, postgres, in_memory, steal_percent, .. } = &self.comparison;
+        let Sides { columns, against, keyholder, postgres, in_memory, steal_percent, .. } = &self.comparison;
         let mut notes = Vec::new();
         if let Some(PostgresSetup { version, connections, history_epochs }) = postgres {
             notes.push(format!(
@@ -156,6 +202,16 @@ impl Comparison {
                 "Against the other program ({}): {p99_ratio:.2} of its attestation p99 ({median_slot_p99_ratio:.2} \
                  in the median slot), and {cpu_ratio:.2} of its CPU.",
                 columns[0].title
+            ));
+        }
+        for KeyholderCost { title, added_cpu_us, added_p50_us, ratios, .. } in keyholder {
+            notes.push(format!(
+                "With a keyholder ({title}): {added_cpu_us:+.0} µs of CPU per attestation ({:.2} times), {:+.1} ms at \
+                 p50, and {:.2} times the p99 ({:.2} in the median slot).",
+                ratios.cpu_ratio,
+                added_p50_us / 1e3,
+                ratios.p99_ratio,
+                ratios.median_slot_p99_ratio
             ));
         }
         if let Some(Kills { count, median_ms, max_ms, .. }) = &self.report.kills {
