@@ -1,6 +1,10 @@
-//! What the first process of an enclave does before it serves: mounts, modules, randomness, the heartbeat.
+//! The first and only process of an enclave: mounts, modules, randomness and the heartbeat, then the keyholder.
 
-use crate::image::MODULES;
+use crate::image::{MODULES, SETTINGS};
+use crate::nsm::Nsm;
+use crate::server::{Parts, serve};
+use crate::socket::VSOCK_PORT;
+use crate::watermarks::Watermarks;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use rustix::io::Errno;
@@ -13,6 +17,7 @@ use std::path::Path;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
+const BACKLOG: i32 = 64;
 const PARENT_CID: u32 = 3;
 const HEARTBEAT_PORT: u32 = 9000;
 const HEARTBEAT: u8 = 0xb7;
@@ -22,8 +27,20 @@ const HEARTBEAT_TIMEOUT: Duration = Duration::from_secs(10);
 const NSM_GENERATOR: &str = "nsm-hwrng";
 const CURRENT_GENERATOR: &str = "sys/class/misc/hw_random/rng_current";
 
-/// Mounts the kernel's file systems, loads the image's modules and seeds the kernel's randomness.
-pub fn boot() -> Result<()> {
+/// Brings the enclave up and serves. Only the console of a debug enclave shows why it ends.
+pub fn run() -> Result<()> {
+    if std::process::id() != 1 {
+        bail!("this program runs only as the first process of an enclave; elsewhere, use `consigner keyholder run`");
+    }
+    let parts = boot().and_then(|()| open_parts());
+    // Also after a failure: nitro-cli attaches the console only to an enclave that has started.
+    if let Err(error) = send_heartbeat() {
+        consigner_base::output::line(&format!("consigner-enclave: the parent does not answer the heartbeat: {error}"));
+    }
+    serve(parts?)
+}
+
+fn boot() -> Result<()> {
     for (kind, at) in [("devtmpfs", "/dev"), ("proc", "/proc"), ("sysfs", "/sys")] {
         mount(kind, at, kind, MountFlags::NOSUID | MountFlags::NOEXEC, None)
             .with_context(|| format!("cannot mount {at}; the kernel needs {kind}"))?;
@@ -32,8 +49,20 @@ pub fn boot() -> Result<()> {
     seed(Path::new("/"), cpu_has_generator())
 }
 
+fn open_parts() -> Result<Parts> {
+    let nsm = Nsm::open(Path::new("/dev/nsm")).context("cannot open /dev/nsm; add the kernel's nsm.ko to the image")?;
+    let settings = fs::read(Path::new("/").join(SETTINGS))?;
+    let settings = serde_json::from_slice(&settings).with_context(|| {
+        format!("cannot read /{SETTINGS}; make the image with the consigner of this program's version")
+    })?;
+    let socket = Socket::new(Domain::VSOCK, Type::STREAM, None).context("no vsock; add its modules to the image")?;
+    socket.bind(&SockAddr::vsock(libc::VMADDR_CID_ANY, VSOCK_PORT))?;
+    socket.listen(BACKLOG)?;
+    Ok(Parts { socket, settings, master_key: None, watermarks: Watermarks::default(), nsm: Some(nsm) })
+}
+
 /// Tells the parent that the enclave has started. Without this, nitro-cli ends it.
-pub fn send_heartbeat() -> Result<()> {
+fn send_heartbeat() -> Result<()> {
     let mut parent = Socket::new(Domain::VSOCK, Type::STREAM, None)?;
     parent.set_read_timeout(Some(HEARTBEAT_TIMEOUT))?;
     parent.connect(&SockAddr::vsock(PARENT_CID, HEARTBEAT_PORT))?;

@@ -8,7 +8,7 @@ mod signature;
 pub use eif::Measurements;
 pub use parts::Part;
 pub use ramdisk::Ramdisk;
-pub use signature::Signer;
+pub use signature::{Signer, to_pem};
 
 use consigner_base::bail;
 use consigner_base::error::Result;

@@ -61,7 +61,10 @@ impl Signer {
         let payload = to_cbor(&Register { register_index: 0, register_value: pcr0 });
         let signature = self.key.sign(&SystemRandom::new(), &to_be_signed(&payload))?;
         let message = vec![ES384[..].into(), Value::Map(Vec::new()), Value::Bytes(payload), signature.as_ref().into()];
-        let signed = Signed { signing_certificate: self.pem(), signature: to_cbor(&Value::Array(message)) };
+        let signed = Signed {
+            signing_certificate: to_pem(&self.certificate).into_bytes(),
+            signature: to_cbor(&Value::Array(message)),
+        };
         let section = to_cbor(&vec![signed]);
         if section.len() > SECTION_BYTES_MAX {
             bail!(
@@ -71,11 +74,12 @@ impl Signer {
         }
         Ok(section)
     }
+}
 
-    /// Written anew: the operator's file may hold the private key as well.
-    fn pem(&self) -> Vec<u8> {
-        let line = |bytes| base64::engine::general_purpose::STANDARD.encode(bytes) + "\n";
-        let lines: String = self.certificate.chunks(48).map(line).collect();
-        format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n").into_bytes()
-    }
+/// A certificate as PEM. No PEM file is copied into an image: it may hold a private key as well.
+#[must_use]
+pub fn to_pem(certificate: &[u8]) -> String {
+    let line = |bytes| base64::engine::general_purpose::STANDARD.encode(bytes) + "\n";
+    let lines: String = certificate.chunks(48).map(line).collect();
+    format!("-----BEGIN CERTIFICATE-----\n{lines}-----END CERTIFICATE-----\n")
 }
