@@ -1,5 +1,6 @@
 //! `consigner keyholder`: the program that holds the keys apart from the node.
 
+mod image;
 mod run;
 
 use crate::exit::CommandResult;
@@ -23,11 +24,14 @@ enum KeyholderCommand {
     /// Hold the keys of one node in a sandboxed process
     #[command(after_help = run::EXAMPLES)]
     Run(run::RunArgs),
+    /// Make the image of an enclave, and print its measurements
+    Image(image::ImageArgs),
 }
 
 /// Runs the command.
 pub fn main(args: KeyholderArgs) -> CommandResult {
     match args.command {
         KeyholderCommand::Run(args) => run::main(&args),
+        KeyholderCommand::Image(args) => image::main(&args),
     }
 }

@@ -23,6 +23,7 @@ mod doctor;
 mod history;
 mod init;
 mod key_floor;
+mod keyholder_image;
 mod keys;
 mod manual;
 mod network_security;

@@ -1,0 +1,153 @@
+//! `consigner keyholder image`.
+
+use crate::exit::{CommandResult, Exit, failed, usage};
+use crate::output;
+use clap::{ArgGroup, Args};
+use consigner_base::error::{Context as _, Result};
+use consigner_base::{bail, pem, time};
+use consigner_keyholder::Settings;
+use consigner_keyholder::image::{AMAZON_ROOTS, Contents, Measurements, Part, Signer, to_pem};
+use consigner_keys::MasterKey;
+use consigner_net::tls::CertificateInfo;
+use consigner_storage::RealDisk;
+use consigner_storage::disk::write_file_durably;
+use serde_json::json;
+use std::io::Read as _;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES, group = ArgGroup::new("master").required(true))]
+pub(super) struct ImageArgs {
+    /// The statically linked consigner-enclave
+    #[arg(long, value_name = "FILE")]
+    program: PathBuf,
+    /// The kernel: a bzImage for x86_64, an uncompressed Image for aarch64
+    #[arg(long, value_name = "FILE")]
+    kernel: PathBuf,
+    /// A module of that kernel, such as nsm.ko; repeat it in the order of loading
+    #[arg(long, value_name = "FILE")]
+    module: Vec<PathBuf>,
+    /// The master key is this key of AWS KMS
+    #[arg(long, value_name = "ARN", group = "master", value_parser = key_arn)]
+    kms_key: Option<String>,
+    /// The CAs of KMS, as PEM [default: Amazon's roots]
+    #[arg(long, value_name = "FILE", conflicts_with = "key_file")]
+    kms_ca: Option<PathBuf>,
+    /// The master key is this key file; only its digest goes into the image
+    #[arg(long, value_name = "FILE", group = "master")]
+    key_file: Option<PathBuf>,
+    /// Sign the image with this certificate, which gives PCR8
+    #[arg(long, value_name = "FILE", requires = "signing_key")]
+    signing_certificate: Option<PathBuf>,
+    /// The P-384 key of that certificate
+    #[arg(long, value_name = "FILE", requires = "signing_certificate")]
+    signing_key: Option<PathBuf>,
+    /// The root CA of other enclaves' attestation documents, as PEM [default: AWS's]
+    #[arg(long, value_name = "FILE")]
+    root_ca: Option<PathBuf>,
+    /// Where the image goes; an earlier image there is replaced
+    #[arg(long, value_name = "FILE")]
+    out: PathBuf,
+    /// Print JSON
+    #[arg(long)]
+    json: bool,
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner keyholder image --program consigner-enclave --kernel bzImage --module nsm.ko --key-file sealing.key --out keyholder.eif
+
+The same files give the same measurements. deploy/enclave/build builds the program and calls this command.
+Exit codes: 0 done, 1 the image could not be written, 2 usage or an unusable file.";
+
+pub(super) fn main(args: &ImageArgs) -> CommandResult {
+    check_replaceable(&args.out).map_err(usage)?;
+    let signer = args.signing_certificate.as_deref().zip(args.signing_key.as_deref()).map(read_signer);
+    let (signer, expires) = signer.transpose().map_err(usage)?.unzip();
+    let (image, Measurements { pcr0, pcr1, pcr2, pcr8 }) =
+        contents(args).and_then(|contents| contents.pack(signer.as_ref())).map_err(usage)?;
+    let out = args.out.display();
+    write_file_durably(&RealDisk, &args.out, &image).map_err(|error| failed(format!("cannot write {out}: {error}")))?;
+
+    let [pcr0, pcr1, pcr2] = [pcr0, pcr1, pcr2].map(hex::encode);
+    let pcr8 = pcr8.map(hex::encode);
+    if args.json {
+        output::json(&json!({"pcr0": pcr0, "pcr1": pcr1, "pcr2": pcr2, "pcr8": pcr8, "certificate_expires": expires}));
+        return Ok(Exit::Done);
+    }
+    output::line(&format!("wrote {out}\nPCR0 {pcr0}\nPCR1 {pcr1}\nPCR2 {pcr2}"));
+    output::line(&match pcr8.zip(expires) {
+        Some((pcr8, expires)) => format!("PCR8 {pcr8}\nthe image starts until {expires}, when its certificate expires"),
+        None => "PCR8 none: the image is not signed".to_owned(),
+    });
+    Ok(Exit::Done)
+}
+
+fn contents(args: &ImageArgs) -> Result<Contents> {
+    let program = Part::read(&args.program)?;
+    program.check_static()?;
+    Ok(Contents {
+        program,
+        kernel: Part::read(&args.kernel)?,
+        modules: args.module.iter().map(|path| Part::read(path)).collect::<Result<_>>()?,
+        settings: serde_json::to_vec(&settings(args)?)?,
+    })
+}
+
+/// The signer, and when its certificate expires: from then on, Nitro refuses to start the image.
+fn read_signer((certificate, key): (&Path, &Path)) -> Result<(Signer, String)> {
+    let signer = Signer::read(certificate, key)?;
+    let path = certificate.display();
+    let info =
+        CertificateInfo::parse(signer.certificate()).with_context(|| format!("{path} is damaged: make it anew"))?;
+    let [from, until] = [info.not_before, info.not_after].map(time::format_secs);
+    if !(info.not_before..=info.not_after).contains(&time::now_secs().cast_signed()) {
+        bail!(
+            "{path} is valid from {from} to {until}, so the image would not start now: sign with a valid certificate"
+        );
+    }
+    Ok((signer, until))
+}
+
+/// A slip of the hand must not cost a key file.
+fn check_replaceable(out: &Path) -> Result<()> {
+    let Ok(metadata) = std::fs::metadata(out) else { return Ok(()) };
+    let mut start = Vec::new();
+    let read =
+        metadata.is_file() && std::fs::File::open(out).and_then(|file| file.take(4).read_to_end(&mut start)).is_ok();
+    if !read || !matches!(start.as_slice(), b"" | b".eif") {
+        bail!("{} exists and is no image, so it is kept: name another file in --out", out.display());
+    }
+    Ok(())
+}
+
+fn settings(args: &ImageArgs) -> Result<Settings> {
+    let key_file_digest = args.key_file.as_deref().map(MasterKey::from_key_file).transpose()?.map(|key| key.digest());
+    let kms_ca = args.kms_ca.as_deref().map(pem::certificates).transpose()?;
+    let kms_ca = kms_ca.map_or_else(|| AMAZON_ROOTS.to_owned(), |all| all.iter().map(|der| to_pem(der)).collect());
+    let root_ca = args.root_ca.as_deref().map(|path| match pem::certificates(path)?.as_slice() {
+        [root] => Ok(to_pem(root)),
+        all => bail!("{} holds {} certificates: name a file with only the root", path.display(), all.len()),
+    });
+    Ok(Settings {
+        key_file_digest,
+        kms_key: args.kms_key.clone(),
+        kms_ca: args.kms_key.is_some().then_some(kms_ca),
+        root_ca: root_ca.transpose()?,
+    })
+}
+
+/// KMS names a key by its ARN in every answer, and an alias can be moved to another key.
+fn key_arn(text: &str) -> std::result::Result<String, &'static str> {
+    let is_word =
+        |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
+    match text.split([':', '/']).collect::<Vec<_>>()[..] {
+        ["arn", partition, "kms", region, account, "key", id]
+            if [partition, region, account, id].into_iter().all(is_word) =>
+        {
+            Ok(text.to_owned())
+        }
+        _ => Err(
+            "not the ARN of a key, arn:aws:kms:REGION:ACCOUNT:key/ID; `aws kms describe-key` gives it for an id or alias",
+        ),
+    }
+}
