@@ -54,7 +54,7 @@ pub(super) struct ImageArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner keyholder image --program consigner-enclave --kernel bzImage --module nsm.ko --key-file sealing.key --out keyholder.eif
+  consigner keyholder image --program consigner-enclave --kernel bzImage --module nsm.ko --key-file sealing.key --out a.eif
 
 The same files give the same measurements. deploy/enclave/build builds the program and calls this command.
 Exit codes: 0 done, 1 the image could not be written, 2 usage or an unusable file.";
