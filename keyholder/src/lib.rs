@@ -14,6 +14,8 @@ pub mod nsm;
 pub mod sandbox;
 mod secrets;
 mod server;
+#[cfg(test)]
+mod server_tests;
 mod service;
 mod settings;
 pub mod socket;
