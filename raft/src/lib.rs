@@ -53,9 +53,9 @@ pub use cluster::Cluster;
 pub use disk::guard::{DiskLevel, DiskOptions, DiskStatus};
 pub use due_floor::FloorAt;
 pub use election::transfer::TransferError;
-pub use keyring::OnSettle;
 pub use keyring::updates::{KeyringUpdate, OnKeys};
 pub use keyring::wait::Settlement;
+pub use keyring::{OnKeyholderCall, OnSettle};
 pub use membership::{
     AddMember, Change, InitialiseError, MembershipChange, MembershipError, MembershipRefusal, NewJoinToken,
     join_token_hash,

@@ -3,8 +3,8 @@
 use crate::archive::OutboxOptions;
 use crate::disk::guard::DiskOptions;
 use crate::due_floor::FloorAt;
-use crate::keyring::OnSettle;
 use crate::keyring::updates::OnKeys;
+use crate::keyring::{OnKeyholderCall, OnSettle};
 use crate::status::description::{Describe, JoinTokenHash};
 use crate::types::{Member, OnFatal, OnPolicy, Timing};
 use consigner_net::tls::ClientConfig;
@@ -40,6 +40,8 @@ pub struct ClusterOptions {
     /// Resolves when this node's keyring holds what its applied state asks for and every signing call of removed keys
     /// has ended. Called as often as somebody waits; dropped unfinished when that wait ends.
     pub on_settle: OnSettle,
+    /// Answers [`crate::Cluster::ask_keyholder`], if this node has a keyholder.
+    pub on_keyholder_call: Option<OnKeyholderCall>,
     /// Called with the policy and the tokens at startup, and after each change before its index is reported as applied.
     /// Runs under the state lock: it must be short and must not take the lock again.
     pub on_policy: OnPolicy,

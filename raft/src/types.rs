@@ -178,6 +178,15 @@ pub struct NodeStatus {
     pub activity: Option<Box<Activity>>,
 }
 
+impl NodeStatus {
+    /// Whether leadership may move to this node: it is a voter that would sign.
+    #[must_use]
+    pub fn may_lead(&self) -> bool {
+        let would_sign = self.ready && self.agrees_to_nothing.is_none() && self.description.not_ready.is_none();
+        would_sign && self.voters.contains(&self.id)
+    }
+}
+
 /// An answer of the replicated state, and the log index of the entry that it answers: for records, never for a decision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Logged<T> {

@@ -270,6 +270,7 @@ impl Site {
             disk: any_disk(),
             outbox: consigner_raft::OutboxOptions::default(),
             on_keys: feed(key_loader.clone()),
+            on_keyholder_call: None,
             on_settle: Arc::new(move || {
                 let key_loader = settling.clone();
                 Box::pin(async move { key_loader.settled().await })

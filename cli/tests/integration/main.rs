@@ -20,6 +20,7 @@ mod cluster;
 mod connect;
 mod dev;
 mod doctor;
+mod enclaves;
 mod history;
 mod init;
 mod key_floor;

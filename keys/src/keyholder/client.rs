@@ -194,22 +194,25 @@ impl Keyholder {
     /// Ends when the keyholder hangs.
     async fn watch(&self) {
         loop {
-            let mut asked = pin!(self.ask(Request::Status));
+            let mut asked = pin!(self.refresh_status());
             let mut periods = 0;
-            let answer = loop {
-                match tokio::time::timeout(STATUS_EVERY, &mut asked).await {
-                    Ok(answer) => break answer,
-                    Err(_) if periods + 1 == PERIODS_MAX => return,
-                    Err(_) => periods += 1,
-                }
-            };
-            if let Ok(Answer::Status(mut status)) = answer {
-                status.refusals.drain(..).for_each(|(refusal, times)| self.report(&refusal, times));
-                if let Ok(connection) = &mut *self.lock() {
-                    connection.status = Some(status);
+            while tokio::time::timeout(STATUS_EVERY, &mut asked).await.is_err() {
+                periods += 1;
+                if periods == PERIODS_MAX {
+                    return;
                 }
             }
             tokio::time::sleep(STATUS_EVERY).await;
+        }
+    }
+
+    /// Asks for [`Self::status`] now.
+    pub(crate) async fn refresh_status(&self) {
+        if let Ok(Answer::Status(mut status)) = self.ask(Request::Status).await {
+            status.refusals.drain(..).for_each(|(refusal, times)| self.report(&refusal, times));
+            if let Ok(connection) = &mut *self.lock() {
+                connection.status = Some(status);
+            }
         }
     }
 

@@ -33,7 +33,9 @@ impl KeyLoader {
 
     /// Passes on a master key that was encrypted for the keyholder, and opens what waits for it.
     pub async fn unlock(&self, master_key: Parcel) -> Result<(), KeyholderError> {
-        self.ask(Request::Unlock(master_key)).await?;
+        let keyholder = self.keyring.keyholder().ok_or(KeyholderError::Gone)?;
+        keyholder.ask(Request::Unlock(master_key)).await?;
+        keyholder.refresh_status().await;
         self.retry();
         Ok(())
     }

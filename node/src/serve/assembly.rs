@@ -9,7 +9,7 @@ use super::readiness::Readiness;
 use super::reload::{OnRequest, Reload};
 use super::token::TokenFile;
 use super::traces::Traces;
-use super::{join_token, key_feed, network};
+use super::{join_token, key_feed, keyholder, network};
 use crate::config::{ApiConfig, ArchiveConfig, Config, DiskConfig, ListenerName};
 use consigner_api::audit::Auditor;
 use consigner_api::{App, ArchiveAccess, ClientPolicy, KeyFloor, KeyManagerPolicy, RateLimit};
@@ -113,6 +113,10 @@ pub(super) fn cluster_options(
             let key_loader = settling.clone();
             Box::pin(async move { key_loader.settled().await })
         }),
+        on_keyholder_call: parts
+            .keyring
+            .keyholder()
+            .map(|holder| keyholder::giving(holder.clone(), parts.audit.clone())),
         on_policy: Arc::new(move |state| address_rules.follow(state)),
         describe: describer(
             parts.key_loader.clone(),

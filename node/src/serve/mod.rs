@@ -132,7 +132,10 @@ impl Node {
             }
         };
         let signing = CancellationToken::new();
-        start_keys(&parts, link, &background, &signing, &on_fatal);
+        start_parts(&parts, &background, &on_fatal);
+        if let Some(link) = link {
+            spawn_essential("keeps the keyholder", link.run(cluster.clone()), &signing, &on_fatal);
+        }
         start_import(&config, app.clone(), &readiness, &background);
         let telling = starting::tell_until_ready(app.clone(), readiness.clone(), begun);
         tokio::spawn(background.clone().run_until_cancelled_owned(telling));
@@ -142,9 +145,6 @@ impl Node {
             parts.listener_tls.iter().map(|(name, tls)| (name.to_string(), tls.clone().into())).collect();
         tls.push(("peer-outgoing".to_owned(), parts.peer_tls.clone().into()));
         spawn_essential("watches TLS files", reload.watch(tls).run(background.clone()), &background, &on_fatal);
-        if let Some(oauth) = parts.oauth.clone() {
-            spawn_essential("follows an issuer's keys", oauth.run(background.clone()), &background, &on_fatal);
-        }
         if let (Some(audit), Some(settings)) = (&parts.node_audit, &config.audit) {
             let anchoring = audit.clone().anchor(cluster.clone(), settings.anchor_interval);
             spawn_essential("anchors the audit", anchoring, &background, &on_fatal);
@@ -222,17 +222,11 @@ fn link(config: &Config, parts: &mut Parts) -> Result<Option<Link>> {
     parts.keyholder.take().map(link).transpose()
 }
 
-fn start_keys(
-    parts: &Parts,
-    link: Option<Link>,
-    background: &CancellationToken,
-    signing: &CancellationToken,
-    on_fatal: &OnFatal,
-) {
+fn start_parts(parts: &Parts, background: &CancellationToken, on_fatal: &OnFatal) {
     spawn_essential("opens keys", parts.key_loader.clone().run(), background, on_fatal);
     spawn_essential("tries the sealers", parts.key_loader.clone().watch(), background, on_fatal);
-    if let Some(link) = link {
-        spawn_essential("connects to the keyholder", link.run(), signing, on_fatal);
+    if let Some(oauth) = parts.oauth.clone() {
+        spawn_essential("follows an issuer's keys", oauth.run(background.clone()), background, on_fatal);
     }
 }
 

@@ -120,7 +120,9 @@ impl Cluster {
         rows.map_err(|error| one_line(&error))
     }
 
-    fn other_members(&self) -> Vec<(u64, Member)> {
+    /// All members but this node.
+    #[must_use]
+    pub fn other_members(&self) -> Vec<(u64, Member)> {
         let me = self.node_id();
         self.consensus.applied.read_with_meta(|_, meta| {
             let nodes = meta.membership.nodes().filter(|(id, _)| **id != me);

@@ -63,7 +63,7 @@ fn better_leader(me: u64, said: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
     let voters = &own.voters.iter().copied().collect();
     let here = Suitability::of(own, voters);
     let others = voters.iter().filter(|node| **node != me).filter_map(|node| said.get(node));
-    let may_lead = others.filter(|status| status.ready && status.agrees_to_nothing.is_none());
+    let may_lead = others.filter(|status| status.may_lead());
     let better = may_lead.map(|status| (Suitability::of(status, voters), status.id));
     let better = better.filter(|(place, _)| place.is_better_than(&here));
     better
@@ -190,6 +190,9 @@ mod tests {
         assert_eq!(better_leader(1, &all), None, "node 2 is as near");
         all.get_mut(&1).unwrap().ready = false;
         assert_eq!(better_leader(3, &all), Some(2));
+        all.extend([said(3, &[(1, 90), (2, 80)], true)]);
+        all.get_mut(&3).unwrap().description.not_ready = Some("no keyholder".to_owned());
+        assert_eq!(better_leader(2, &all), None, "node 3 could not sign what is redirected to it");
         all.extend([said(3, &[(1, 90), (2, 80)], true)]);
         assert_eq!((better_leader(2, &all), better_leader(3, &all)), (Some(3), None));
         all.extend([said(3, &[(1, 90)], true)]);

@@ -1,5 +1,6 @@
 //! Keeps the keyring in step with the applied state.
 
+pub mod relay;
 pub mod updates;
 pub mod wait;
 
@@ -14,6 +15,9 @@ use tokio::time::Instant;
 /// See [`crate::ClusterOptions::on_settle`].
 pub type OnSettle = Arc<dyn Fn() -> BoxFuture<'static, ()> + Send + Sync>;
 
+/// See [`crate::ClusterOptions::on_keyholder_call`]. It gets the caller's id and question, and answers or says why not.
+pub type OnKeyholderCall = Arc<dyn Fn(u64, Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
+
 /// Limit on peer calls waiting here at once, each a sleeping task; further callers must retry.
 const WAITERS_MAX: usize = 64;
 
@@ -23,13 +27,14 @@ const TURN: Duration = Duration::from_millis(500);
 /// Waits for this node's keyring.
 pub struct KeyringSync {
     on_settle: OnSettle,
+    on_keyholder_call: Option<OnKeyholderCall>,
     /// One permit for each call of another node that waits here.
     waiters: Semaphore,
 }
 
 impl KeyringSync {
-    pub fn new(on_settle: OnSettle) -> Self {
-        Self { on_settle, waiters: Semaphore::new(WAITERS_MAX) }
+    pub fn new(on_settle: OnSettle, on_keyholder_call: Option<OnKeyholderCall>) -> Self {
+        Self { on_settle, on_keyholder_call, waiters: Semaphore::new(WAITERS_MAX) }
     }
 
     /// The answer to another node's call, bounded in time and number.

@@ -105,7 +105,7 @@ impl Cluster {
             peers: Peers { links, guard },
             rejoin,
             liveness: Liveness::new(options.node_id, options.timing),
-            keyring: KeyringSync::new(options.on_settle),
+            keyring: KeyringSync::new(options.on_settle, options.on_keyholder_call),
             floor,
             network: same_network,
             disk: DiskGuard::new(options.disk, options.data_dir),

@@ -99,6 +99,8 @@ pub const FLOOR_DUE: &str = "/cluster/floor-due";
 pub const RESTORED: &str = "/cluster/restored";
 /// Rows of a member's outbox, for one that misses some. Unknown to 0.1 before there was an archive: no such call.
 pub const RECORDED: &str = "/cluster/recorded";
+/// A question of one keyholder to another. Unknown to 0.1 before there were keyholders.
+pub const KEYHOLDER: &str = "/cluster/keyholder";
 
 /// An append together with what its follower needs to notice a leader that lost its disk.
 #[derive(Debug, Clone, Serialize, Deserialize)]

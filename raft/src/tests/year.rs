@@ -98,6 +98,7 @@ impl Plan {
             disk: DiskOptions { warn_percent: 101, stop_percent: 101, ..DiskOptions::default() },
             outbox: OutboxOptions { mode, spill: self.spill, ..OutboxOptions::default() },
             on_keys: Arc::new(|_| {}),
+            on_keyholder_call: None,
             on_settle: Arc::new(|| Box::pin(async {})),
             on_policy: Arc::new(|_| {}),
             describe: Arc::new(Description::default),

@@ -48,6 +48,7 @@ async fn open_with_service(lab: &Lab, node: &NewNode) -> (Cluster, PeerService) 
         disk: disk_at(Arc::new(AtomicU64::new(10))),
         outbox: Default::default(),
         on_keys: Arc::new(|_| {}),
+        on_keyholder_call: None,
         on_settle: Arc::new(|| Box::pin(async {})),
         on_policy: Arc::new(|_| {}),
         describe: Arc::new(consigner_raft::Description::default),

@@ -189,6 +189,7 @@ impl Lab {
             disk: self.disks.get(&id).cloned().unwrap_or_else(|| disk_at(Arc::new(AtomicU64::new(10)))),
             outbox: self.outboxes.get(&id).cloned().unwrap_or_default(),
             on_keys: Arc::new(move |feed| fed.take(feed)),
+            on_keyholder_call: None,
             on_settle: Arc::new(move || Box::pin(Arc::clone(&settling).settled())),
             on_policy: Arc::new(move |state| told.take(state)),
             describe: Arc::new(consigner_raft::Description::default),

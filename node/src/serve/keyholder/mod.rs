@@ -1,5 +1,10 @@
 //! Keeps a node connected to its keyholder, starts that if it is a child, and reports what either refuses.
 
+mod hand_over;
+mod leadership;
+
+pub(super) use hand_over::giving;
+
 use crate::config::keyholder::{KeyholderAddress, KeyholderConfig};
 use crate::files;
 use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Outcome};
@@ -11,6 +16,7 @@ use consigner_keyholder::socket;
 use consigner_keyholder::tls::TlsKey;
 use consigner_keys::{KeyLoader, Keyholder};
 use consigner_net::LogThrottle;
+use consigner_raft::Cluster;
 use consigner_rules::PublicKey;
 use metrics::counter;
 use std::os::fd::OwnedFd;
@@ -84,8 +90,16 @@ impl Link {
         Ok(Self { configured, key_loader, node_key, watermarks: data_dir.join(WATERMARKS_FILE), reporter })
     }
 
-    /// Connects again and again, for ever.
-    pub(super) async fn run(self) {
+    /// Runs for ever.
+    pub(super) async fn run(self, cluster: Cluster) {
+        tokio::join!(
+            self.keep_connected(),
+            hand_over::keep_asking(&cluster, &self.key_loader, &self.configured.keyholder, &self.reporter.audit),
+            leadership::give_way_without_keys(&cluster, &self.key_loader),
+        );
+    }
+
+    async fn keep_connected(&self) {
         let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
         let mut last = None;
         loop {

@@ -1,0 +1,110 @@
+//! An enclave that cannot open the keys by itself gets master keys and data keys from the enclave of another member.
+//!
+//! The nodes only carry the attestation document one way and the parcels back: the giving enclave decides.
+
+use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Outcome};
+use consigner_base::backoff::Backoff;
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error, Result};
+use consigner_keyholder::identity;
+use consigner_keys::keyholder::{Answer, HandOver, KeyholderError, Request};
+use consigner_keys::sealing::LOCAL_SEALER;
+use consigner_keys::{KeyLoader, Keyholder};
+use consigner_raft::{Cluster, Member, OnKeyholderCall};
+use consigner_rules::codec;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+const LOOK_EVERY: Duration = Duration::from_millis(200);
+const RETRY_MAX: Duration = Duration::from_secs(10);
+
+/// Answers the members that ask.
+pub(in crate::serve) fn giving(keyholder: Arc<Keyholder>, audit: Auditor) -> OnKeyholderCall {
+    Arc::new(move |caller, document| {
+        let keyholder = Arc::clone(&keyholder);
+        let audit = audit.clone();
+        Box::pin(async move {
+            let secrets = give(&keyholder, document).await.map_err(|why| why.to_string())?;
+            record(&audit, &format!("{} handed over to the enclave of node {caller}", count(&secrets)));
+            Ok(codec::encode(&secrets))
+        })
+    })
+}
+
+async fn give(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOver> {
+    keyholder.identity()?.document.context("its keyholder is no enclave")?;
+    let Answer::HandOver(secrets) = keyholder.ask(Request::HandOver(document.into())).await? else {
+        return Err(KeyholderError::Unexpected.into());
+    };
+    if secrets == HandOver::default() {
+        bail!("its enclave has no keys either");
+    }
+    Ok(secrets)
+}
+
+/// Asks the other members whenever this node's enclave lacks a key, for ever.
+pub(super) async fn keep_asking(cluster: &Cluster, key_loader: &KeyLoader, keyholder: &Keyholder, audit: &Auditor) {
+    let mut backoff = Backoff::new(LOOK_EVERY, RETRY_MAX);
+    let mut refused = BTreeMap::new();
+    let mut asked_for = None;
+    loop {
+        let enclave = keyholder.recipient().ok().filter(|_| lacks_keys(key_loader, keyholder));
+        if std::mem::replace(&mut asked_for, enclave) != enclave || enclave.is_none() {
+            backoff.reset();
+        }
+        for (node, member) in cluster.other_members() {
+            if !lacks_keys(key_loader, keyholder) {
+                break;
+            }
+            match take(cluster, (node, &member), key_loader, keyholder).await.map_err(|why| why.to_string()) {
+                Ok(taken) => record(audit, &format!("{taken} taken over from the enclave of node {node}")),
+                Err(why) if refused.get(&node) == Some(&why) => {}
+                Err(why) => {
+                    tracing::warn!(node, why, "a member hands no keys to this enclave");
+                    refused.insert(node, why);
+                }
+            }
+        }
+        // A new enclave does not sit out the pause of the one before.
+        let pause = tokio::time::Instant::now() + backoff.next_pause();
+        while tokio::time::Instant::now() < pause && keyholder.recipient().ok().filter(|_| enclave.is_some()) == enclave
+        {
+            tokio::time::sleep(LOOK_EVERY).await;
+        }
+    }
+}
+
+/// Whether it is an enclave whose sealer has failed to open a data key, or that has no master key to make one under.
+fn lacks_keys(key_loader: &KeyLoader, keyholder: &Keyholder) -> bool {
+    if !keyholder.identity().is_ok_and(|identity| identity.document.is_some()) {
+        return false;
+    }
+    let is_locked = keyholder.status().is_some_and(|status| status.own_master_key.is_none());
+    let status = key_loader.status();
+    status.data_keys.iter().any(|data_key| !data_key.open && (data_key.error.is_some() || !status.is_opening))
+        || (is_locked && key_loader.sealers().in_use().kind() == LOCAL_SEALER)
+}
+
+async fn take(
+    cluster: &Cluster,
+    giver: (u64, &Member),
+    key_loader: &KeyLoader,
+    keyholder: &Keyholder,
+) -> Result<String> {
+    let document = keyholder.attest(identity::nonce()?).await?.document.context("this keyholder is no enclave")?;
+    let secrets = codec::decode(&cluster.ask_keyholder(giver, document.into_vec()).await.map_err(Error::new)?)?;
+    let taken = count(&secrets);
+    key_loader.take_over(secrets).await?;
+    Ok(taken)
+}
+
+fn count(secrets: &HandOver) -> String {
+    format!("{} master keys and {} data keys", secrets.master_keys.len(), secrets.data_keys.len())
+}
+
+fn record(audit: &Auditor, what: &str) {
+    let actor = Actor::node();
+    audit
+        .record_rate_limited(AuditRateLimit::Keyholder, &Event::new(&actor, Operation::Keyholder, Outcome::Done, what));
+}
