@@ -10,6 +10,9 @@ pub mod envelope;
 mod envelope_tests;
 pub mod identity;
 pub mod image;
+mod kms;
+#[cfg(test)]
+mod kms_tests;
 pub mod nsm;
 pub mod sandbox;
 mod secrets;
@@ -19,6 +22,8 @@ mod server_tests;
 mod service;
 mod settings;
 pub mod socket;
+#[doc(hidden)]
+pub mod test_kms;
 #[doc(hidden)]
 pub mod test_nsm;
 pub mod tls;

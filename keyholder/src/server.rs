@@ -68,7 +68,9 @@ pub(crate) async fn serve_unconfined(parts: Parts, keyring: KeyringOptions, has_
     let own = OwnKeys::generate(nsm, settings.root()?)?;
     let acceptor = own.tls.acceptor()?;
     let master_keys = Mutex::new(master_keys);
-    let shared = Shared { settings, own, watermarks, master_keys, keyring, has_landlock, untold: Mutex::default() };
+    let kms = settings.kms()?;
+    let shared =
+        Shared { settings, own, kms, watermarks, master_keys, keyring, has_landlock, untold: Mutex::default() };
     let server = Arc::new(Server { shared: Arc::new(shared), acceptor, node_key: OnceLock::new() });
     let serving = async {
         if socket.is_listener()? {

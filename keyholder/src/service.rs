@@ -1,9 +1,11 @@
 //! Answers the requests of the node. The keys belong to its connection, and are erased with it.
 
-use crate::identity::OwnKeys;
+use crate::identity::{Enclave, OwnKeys};
+use crate::kms::Kms;
 use crate::secrets::{DataKeys, MasterKeys};
 use crate::settings::Settings;
 use crate::watermarks::Watermarks;
+use consigner_keys::keyholder::kms::{KmsFault, Progress};
 use consigner_keys::keyholder::{
     Answer, DataKeySecret, HandOver, Parcel, Refusal, Reply, Request, SignRequest, Status, frame,
 };
@@ -27,6 +29,7 @@ const UNANSWERED_MAX: usize = 16_384;
 pub(crate) struct Shared {
     pub(crate) settings: Settings,
     pub(crate) own: OwnKeys,
+    pub(crate) kms: Option<Kms>,
     pub(crate) watermarks: Watermarks,
     pub(crate) master_keys: Mutex<MasterKeys>,
     pub(crate) keyring: KeyringOptions,
@@ -123,6 +126,14 @@ impl Service {
             Request::Hold(keys) => Ok(Answer::NotHeld(scrubbed(|| self.hold(&keys)))),
             Request::Seal(data_key, public_key, parcel) => scrubbed(|| self.seal(&data_key, public_key, &parcel)),
             Request::Reseal(to, sealed) => scrubbed(|| self.reseal(&to, &sealed)),
+            Request::NamesKmsKey(key) => Ok(Answer::Named(self.shared.kms.as_ref().is_some_and(|kms| kms.names(&key)))),
+            Request::CallKms(request) => {
+                let begin = move |kms: &Kms, own: &Enclave| Ok(kms.begin(&request, own.own_document()?.timestamp_ms)?);
+                blocking(move || self.with_kms(begin)).await
+            }
+            Request::RelayKms(call, bytes) => {
+                blocking(move || self.with_kms(|kms, own| Ok(kms.relay(call, &bytes, &own.kms)?))).await
+            }
         }
     }
 
@@ -191,6 +202,13 @@ impl Service {
         };
         lock(&self.data_keys).add(key, may_seal)?;
         Ok(Answer::Done)
+    }
+
+    /// Takes a step of a call to KMS. The data key at its end may seal.
+    fn with_kms(&self, step: impl FnOnce(&Kms, &Enclave) -> Result<Progress<PlainDataKey>, Refusal>) -> Reply {
+        let enclave = self.shared.own.enclave.as_ref().ok_or(Refusal::NoAttestation)?;
+        let progress = step(self.shared.kms.as_ref().ok_or(KmsFault::OtherKey)?, enclave)?;
+        progress.keeping(|data_key| lock(&self.data_keys).add(data_key, true)).map(Answer::Kms)
     }
 
     /// Returns the keys that it does not have afterwards.

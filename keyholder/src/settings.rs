@@ -1,6 +1,7 @@
 //! What a keyholder is told at its start. An enclave has it in its image, where it is measured.
 
 use crate::attestation;
+use crate::kms::Kms;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::pem;
 use consigner_rules::Root;
@@ -27,6 +28,12 @@ pub struct Settings {
 impl Settings {
     pub(crate) const fn names_master_key(&self) -> bool {
         self.key_file_digest.is_some() || self.kms_key.is_some()
+    }
+
+    /// The KMS key, if it names one.
+    pub(crate) fn kms(&self) -> Result<Option<Kms>> {
+        let ca = self.kms_ca.as_deref().unwrap_or_default();
+        self.kms_key.as_ref().map(|key| Kms::new(key, ca)).transpose()
     }
 
     /// The root of attestation documents, DER.

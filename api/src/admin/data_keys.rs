@@ -35,7 +35,7 @@ const REFRESH_DEADLINE: Duration = Duration::from_secs(5);
 async fn refresh(app: &App) -> BTreeMap<&'static str, String> {
     let elsewhere = app.key_loader.sealers().iter().filter(|sealer| sealer.kind() != LOCAL_SEALER);
     let asked = elsewhere.map(|sealer| async move {
-        let why = match tokio::time::timeout(REFRESH_DEADLINE, sealer.refresh(&app.identity.cluster_id)).await {
+        let why = match tokio::time::timeout(REFRESH_DEADLINE, app.key_loader.refresh(sealer)).await {
             Ok(Ok(())) => return None,
             Ok(Err(why)) => one_line(&why),
             Err(_late) => format!("no answer within {} s", REFRESH_DEADLINE.as_secs()),

@@ -8,6 +8,7 @@ use consigner_base::{bail, pem, time};
 use consigner_keyholder::Settings;
 use consigner_keyholder::image::{AMAZON_ROOTS, Contents, Measurements, Part, Signer, to_pem};
 use consigner_keys::MasterKey;
+use consigner_keys::remote::KeyArn;
 use consigner_net::tls::CertificateInfo;
 use consigner_storage::RealDisk;
 use consigner_storage::disk::write_file_durably;
@@ -142,7 +143,8 @@ fn key_arn(text: &str) -> std::result::Result<String, &'static str> {
         |word: &str| !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-');
     match text.split([':', '/']).collect::<Vec<_>>()[..] {
         ["arn", partition, "kms", region, account, "key", id]
-            if [partition, region, account, id].into_iter().all(is_word) =>
+            if [partition, region, account, id].into_iter().all(is_word)
+                && KeyArn::parse(text).and_then(|arn| arn.server_name()).is_some() =>
         {
             Ok(text.to_owned())
         }

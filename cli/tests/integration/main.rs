@@ -20,6 +20,7 @@ mod cluster;
 mod connect;
 mod dev;
 mod doctor;
+mod enclave_kms;
 mod enclaves;
 mod history;
 mod init;

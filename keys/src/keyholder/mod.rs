@@ -2,6 +2,7 @@
 
 mod client;
 pub mod frame;
+pub mod kms;
 mod parcel;
 mod protocol;
 mod refusal;

@@ -2,6 +2,7 @@
 //!
 //! Keys and data keys stay in the keyholder as long as the connection; master keys as long as the keyholder runs.
 
+use super::kms::{Progress, SignedDecrypt};
 use super::{Parcel, Recipient, Refusal};
 use crate::keyring::SignPriority;
 use crate::sealing::Fingerprint;
@@ -38,6 +39,12 @@ pub enum Request {
     Reseal([u8; 16], SealedKey),
     /// Encrypt master keys and data keys for the enclave of this attestation document.
     HandOver(ByteBuf),
+    /// Whether its image names the KMS key with this ARN.
+    NamesKmsKey(String),
+    /// Open a data key by a call to that KMS key.
+    CallKms(SignedDecrypt),
+    /// Continue this call with bytes from KMS.
+    RelayKms(u64, ByteBuf),
 }
 
 /// How a data key reaches the keyholder.
@@ -88,6 +95,10 @@ pub enum Answer {
     Sealed(SealedKey),
     /// For [`Request::HandOver`].
     HandOver(HandOver),
+    /// For [`Request::NamesKmsKey`].
+    Named(bool),
+    /// For [`Request::CallKms`] and [`Request::RelayKms`].
+    Kms(Progress<()>),
 }
 
 /// The public keys of a keyholder, which are new at each start.

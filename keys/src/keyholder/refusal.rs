@@ -1,5 +1,6 @@
 //! All that a keyholder can complain of. It sends one of these and never text, so no secret can leave it in a message.
 
+use super::kms::KmsFault;
 use consigner_rules::{PublicKey, Violation};
 use serde::{Deserialize, Serialize};
 
@@ -57,6 +58,8 @@ pub enum Refusal {
     WrongMeasurement,
     #[error("the keyholder has no random bytes, or a data key has sealed as many keys as it may")]
     Failed,
+    #[error(transparent)]
+    Kms(#[from] KmsFault),
 }
 
 impl Refusal {
@@ -82,6 +85,7 @@ impl Refusal {
             Self::DebugEnclave => "debug_enclave",
             Self::WrongMeasurement => "wrong_measurement",
             Self::Failed => "failed",
+            Self::Kms(_) => "kms_call",
         })
     }
 

@@ -1,7 +1,7 @@
 //! Probes the sealers regularly. A node with open keys would otherwise not notice before a restart that it lost access.
 
 use super::{KeyLoader, KeyLoaderError};
-use crate::sealing::Sealer;
+use crate::sealing::{Sealer, SealerError};
 use consigner_base::error::one_line;
 use consigner_rules::command::DataKey;
 use futures::future::join_all;
@@ -65,12 +65,20 @@ impl KeyLoader {
         self.unwrap(record).await.map(drop)
     }
 
+    /// Has a sealer ask its service which master key is current.
+    pub async fn refresh(&self, sealer: &Arc<dyn Sealer>) -> Result<(), SealerError> {
+        match self.keyring.keyholder() {
+            Some(keyholder) => sealer.refresh_for(keyholder, &self.cluster_id).await,
+            None => sealer.refresh(&self.cluster_id).await,
+        }
+    }
+
     /// Tests a master key that wraps nothing yet with a throwaway data key.
     async fn try_master_key(&self, sealer: &Arc<dyn Sealer>) -> Result<(), KeyLoaderError> {
         if self.status().data_keys.iter().any(|known| known.sealer == sealer.kind() && known.current) {
             // Members compare their master keys, and an alias may move. A restart does not need this call, so ignore
             // errors.
-            let _known_as_before = sealer.refresh(&self.cluster_id).await;
+            let _known_as_before = self.refresh(sealer).await;
             return Ok(());
         }
         let (record, _) = self.generate(sealer).await?;

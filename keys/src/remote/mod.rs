@@ -1,5 +1,6 @@
 //! Clients of the key services: AWS KMS and Secrets Manager, Azure Key Vault, GCP Secret Manager, and Vault.
 
+mod arn;
 #[cfg(feature = "aws")]
 pub(crate) mod aws;
 #[cfg(feature = "services")]
@@ -19,6 +20,7 @@ mod settings;
 #[cfg(feature = "vault")]
 pub(crate) mod vault;
 
+pub use arn::KeyArn;
 pub use failure::{CallError, Failure};
 pub use settings::{
     AwsConfig, AwsKmsConfig, AzureAuthMode, AzureVault, ClientSecret, GcpProject, SecretText, VaultAuth, VaultConfig,

@@ -6,16 +6,15 @@
 //! A key is called in the region of its ARN; a multi-Region key in this node's region first.
 
 use super::PlainDataKey;
+use super::aws_kms_calls::{Calls, Decrypted, Enclave, GENERATE, Generated};
 use super::record::{self, RemoteRecord, UnwrapError};
-use super::sealer::{Sealer, SealerError};
+use super::sealer::{Sealer, SealerError, pass_on};
+use crate::keyholder::Keyholder;
 use crate::random::random;
-use crate::remote::aws::{self, Connection, KeyArn};
-use crate::remote::guard::{Call, Workload};
-use crate::remote::{AwsConfig, AwsKmsConfig, CallError, Failure};
+use crate::remote::aws::Connection;
+use crate::remote::guard::Workload;
+use crate::remote::{AwsConfig, AwsKmsConfig, CallError, Failure, KeyArn};
 use aws_sdk_kms::Client;
-use aws_sdk_kms::operation::generate_data_key::GenerateDataKeyOutput;
-use aws_sdk_kms::primitives::Blob;
-use aws_sdk_kms::types::DataKeySpec;
 use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
@@ -23,13 +22,9 @@ use futures::future::BoxFuture;
 use std::collections::HashMap;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use zeroize::Zeroizing;
 
 /// Name of this sealer in [`DataKey::sealer`].
 pub const AWS_KMS_SEALER: &str = "aws-kms";
-
-const GENERATE: &str = "kms:GenerateDataKey";
-const DECRYPT: &str = "kms:Decrypt";
 
 /// Wraps and opens data keys under a KMS key.
 pub struct AwsKmsSealer {
@@ -74,82 +69,66 @@ impl AwsKmsSealer {
         Arc::clone(other_regions.entry(region.to_owned()).or_insert_with(|| connection(&self.aws, region)))
     }
 
-    /// Also learns which key is current.
-    async fn new_data_key(&self, cluster: &ClusterId, id: [u8; 16]) -> Result<(DataKey, PlainDataKey), CallError> {
-        let request = |client: Client| {
-            let request = client.generate_data_key().key_id(&self.key_id).key_spec(DataKeySpec::Aes256);
-            request.set_encryption_context(Some(context(cluster, &id))).send()
-        };
-        let check = |answer: GenerateDataKeyOutput| match (
-            answer.plaintext.and_then(secret_of),
-            answer.ciphertext_blob,
-            answer.key_id,
-        ) {
-            (Some(secret), Some(blob), Some(arn)) => Ok((secret, blob, arn)),
-            _ => Err(self.malformed(GENERATE, "the response lacks the 32-byte key, its ciphertext or the key id")),
-        };
-        let call = Call { name: GENERATE, key: &self.key_id };
-        let (secret, blob, arn) = self.home.call_checked(call, request, check).await?;
-        let record = RemoteRecord { cluster_id: *cluster, master_key: &arn, ciphertext: blob.as_ref() };
-        let data_key = record.encode(id, AWS_KMS_SEALER);
-        let data_key = data_key.ok_or_else(|| self.malformed(GENERATE, "the key id is too long"))?;
-        *self.current() = Some(arn);
-        Ok((data_key, PlainDataKey::new(id, *cluster, &secret)))
+    /// Makes a data key that opens here.
+    async fn new_data_key(&self, cluster_id: ClusterId, id: [u8; 16]) -> Result<(DataKey, PlainDataKey), CallError> {
+        let calls = Calls { kms: Arc::clone(&self.home), key: self.key_id.clone(), cluster_id, id };
+        let generated = calls.generate().await?;
+        Ok((self.record(&calls, &generated)?, PlainDataKey::new(id, cluster_id, &generated.secret)))
     }
 
-    async fn open(&self, data_key: &DataKey, cluster_id: &ClusterId) -> Result<PlainDataKey, SealerError> {
-        let record = RemoteRecord::parse(data_key, AWS_KMS_SEALER)?;
-        record::check_cluster(data_key, record.cluster_id, *cluster_id)?;
-        let id = data_key.id;
-        let secret = match KeyArn::parse(record.master_key) {
-            Some(arn) if arn.is_multi_region() && arn.region != self.home.region() => {
-                self.decrypt_with_replica(arn, &record, &id).await?
-            }
-            Some(arn) => self.decrypt(&self.kms_of(arn.region), record.master_key, &record, &id).await?,
-            None => self.decrypt(&self.home, record.master_key, &record, &id).await?,
-        };
-        let secret = secret.ok_or(UnwrapError::Altered { data_key: id })?;
-        Ok(PlainDataKey::new(id, *cluster_id, &secret))
-    }
-
-    /// Asks the replica in this node's region, and if that fails the region that made the data key.
-    async fn decrypt_with_replica(&self, arn: KeyArn<'_>, record: &RemoteRecord<'_>, id: &[u8; 16]) -> Decrypted {
-        let here = match self.decrypt(&self.home, &arn.in_region(self.home.region()), record, id).await {
-            Ok(secret) => return Ok(secret),
-            Err(error) => error,
-        };
-        let there = self.decrypt(&self.kms_of(arn.region), record.master_key, record, id).await;
-        there.map_err(|there| if here.failure == Failure::NotFound { there } else { here })
-    }
-
-    async fn decrypt(
+    /// Makes a data key for a keyholder; if that is an enclave, without seeing it.
+    async fn new_data_key_for(
         &self,
-        kms: &Connection<Client>,
-        arn: &str,
-        record: &RemoteRecord<'_>,
-        id: &[u8; 16],
-    ) -> Decrypted {
-        let request = |client: Client| async move {
-            let request = client.decrypt().key_id(arn).ciphertext_blob(Blob::new(record.ciphertext));
-            match request.set_encryption_context(Some(context(&record.cluster_id, id))).send().await {
-                Err(error) if is_foreign(aws::code(&error)) => Ok(None),
-                result => result.map(|answer| Some(answer.plaintext.and_then(secret_of))),
-            }
+        keyholder: &Keyholder,
+        cluster_id: ClusterId,
+        id: [u8; 16],
+    ) -> Result<DataKey, SealerError> {
+        let Some(enclave) = Enclave::of(keyholder).await? else {
+            return Ok(self.new_data_key(cluster_id, id).await?.0);
         };
-        let check = |answer: Option<Option<_>>| {
-            answer
-                .map(|secret| secret.ok_or_else(|| self.malformed(DECRYPT, "the plaintext is not 32 bytes")))
-                .transpose()
+        let calls = Calls { kms: Arc::clone(&self.home), key: self.key_id.clone(), cluster_id, id };
+        Ok(self.record(&calls, &calls.generate_for(&enclave).await?)?)
+    }
+
+    /// Also learns which key is current.
+    fn record<T>(&self, calls: &Calls, Generated { ciphertext, arn, .. }: &Generated<T>) -> Result<DataKey, CallError> {
+        let record = RemoteRecord { cluster_id: calls.cluster_id, master_key: arn, ciphertext };
+        let data_key = record.encode(calls.id, AWS_KMS_SEALER);
+        let data_key = data_key.ok_or_else(|| calls.malformed(GENERATE, "the key id is too long"))?;
+        *self.current() = Some(arn.clone());
+        Ok(data_key)
+    }
+
+    /// Has `decrypt` called in the region of the key. For a multi-Region key, the replica in this node's region is
+    /// asked first, and if that fails the region that made the data key.
+    async fn open<'a, T, F: Future<Output = Decrypted<T>>>(
+        &self,
+        data_key: &'a DataKey,
+        cluster_id: ClusterId,
+        decrypt: impl Fn(Calls, &'a [u8]) -> F,
+    ) -> Result<T, SealerError> {
+        let record = RemoteRecord::parse(data_key, AWS_KMS_SEALER)?;
+        record::check_cluster(data_key, record.cluster_id, cluster_id)?;
+        let id = data_key.id;
+        let ask = |region, key| decrypt(Calls { kms: self.kms_of(region), key, cluster_id, id }, record.ciphertext);
+        let home = self.home.region();
+        let key = record.master_key.to_owned();
+        let decrypted = match KeyArn::parse(record.master_key) {
+            Some(arn) if arn.is_multi_region() && arn.region != home => match ask(home, arn.in_region(home)).await {
+                Ok(decrypted) => decrypted,
+                Err(here) => {
+                    let there = ask(arn.region, key).await;
+                    there.map_err(|there| if here.failure == Failure::NotFound { there } else { here })?
+                }
+            },
+            Some(arn) => ask(arn.region, key).await?,
+            None => ask(home, key).await?,
         };
-        kms.call_checked(Call { name: DECRYPT, key: arn }, request, check).await
+        Ok(decrypted.ok_or(UnwrapError::Altered { data_key: id })?)
     }
 
     fn current(&self) -> MutexGuard<'_, Option<String>> {
         self.current.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    fn malformed(&self, name: &'static str, problem: &str) -> CallError {
-        Call { name, key: &self.key_id }.failed(Failure::Malformed, self.home.endpoint(), Some(problem.to_owned()))
     }
 }
 
@@ -187,7 +166,7 @@ impl Sealer for AwsKmsSealer {
 
     /// Generates a throwaway data key: unlike `kms:DescribeKey`, that needs no further permission.
     fn refresh<'a>(&'a self, cluster_id: &'a ClusterId) -> BoxFuture<'a, Result<(), SealerError>> {
-        Box::pin(async move { Ok(self.new_data_key(cluster_id, [0; 16]).await.map(drop)?) })
+        Box::pin(async move { Ok(self.new_data_key(*cluster_id, [0; 16]).await.map(drop)?) })
     }
 
     fn generate<'a>(
@@ -196,7 +175,7 @@ impl Sealer for AwsKmsSealer {
     ) -> BoxFuture<'a, Result<(DataKey, PlainDataKey), SealerError>> {
         Box::pin(async move {
             let id = random().map_err(SealerError::NewDataKey)?;
-            Ok(self.new_data_key(cluster_id, id).await?)
+            Ok(self.new_data_key(*cluster_id, id).await?)
         })
     }
 
@@ -205,7 +184,43 @@ impl Sealer for AwsKmsSealer {
         data_key: &'a DataKey,
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<PlainDataKey, SealerError>> {
-        Box::pin(self.open(data_key, cluster_id))
+        Box::pin(async move {
+            let secret = self.open(data_key, *cluster_id, Calls::decrypt).await?;
+            Ok(PlainDataKey::new(data_key.id, *cluster_id, &secret))
+        })
+    }
+
+    fn refresh_for<'a>(
+        &'a self,
+        keyholder: &'a Keyholder,
+        cluster_id: &'a ClusterId,
+    ) -> BoxFuture<'a, Result<(), SealerError>> {
+        Box::pin(async move { self.new_data_key_for(keyholder, *cluster_id, [0; 16]).await.map(drop) })
+    }
+
+    fn generate_for<'a>(
+        &'a self,
+        keyholder: &'a Keyholder,
+        cluster_id: &'a ClusterId,
+    ) -> BoxFuture<'a, Result<DataKey, SealerError>> {
+        Box::pin(async move {
+            let id = random().map_err(SealerError::NewDataKey)?;
+            self.new_data_key_for(keyholder, *cluster_id, id).await
+        })
+    }
+
+    fn open_in<'a>(
+        &'a self,
+        keyholder: &'a Keyholder,
+        data_key: &'a DataKey,
+        cluster_id: &'a ClusterId,
+    ) -> BoxFuture<'a, Result<(), SealerError>> {
+        Box::pin(async move {
+            let Some(enclave) = Enclave::of(keyholder).await? else {
+                return pass_on(self.unwrap(data_key, cluster_id).await?, keyholder).await;
+            };
+            Ok(self.open(data_key, *cluster_id, |calls, ciphertext| calls.decrypt_in(&enclave, ciphertext)).await??)
+        })
     }
 }
 
@@ -217,24 +232,4 @@ impl fmt::Debug for AwsKmsSealer {
 
 fn connection(aws: &AwsConfig, region: &str) -> Arc<Connection<Client>> {
     Arc::new(Connection::new((AWS_KMS_SEALER, "AWS KMS"), aws, region, Client::new, Workload::Single, None))
-}
-
-/// A data key, or `None` if the ciphertext does not belong to this key and context.
-type Decrypted = Result<Option<Zeroizing<[u8; 32]>>, CallError>;
-
-/// Returns the plaintext if it has the length of a data key. The original is erased either way.
-fn secret_of(plaintext: Blob) -> Option<Zeroizing<[u8; 32]>> {
-    let bytes = Zeroizing::new(plaintext.into_inner());
-    <[u8; 32]>::try_from(bytes.as_slice()).ok().map(Zeroizing::new)
-}
-
-fn context(cluster_id: &ClusterId, data_key: &[u8; 16]) -> HashMap<String, String> {
-    HashMap::from([
-        ("consigner:cluster-id".to_owned(), hex::encode(cluster_id.as_bytes())),
-        ("consigner:data-key-id".to_owned(), hex::encode(data_key)),
-    ])
-}
-
-fn is_foreign(code: Option<&str>) -> bool {
-    matches!(code, Some("InvalidCiphertextException" | "IncorrectKeyException"))
 }

@@ -6,6 +6,8 @@
 
 #[cfg(feature = "aws")]
 mod aws_kms;
+#[cfg(feature = "aws")]
+mod aws_kms_calls;
 mod cipher;
 mod key_file;
 mod keyholder;

@@ -53,6 +53,15 @@ pub trait Sealer: Send + Sync {
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<PlainDataKey, SealerError>>;
 
+    /// [`refresh`](Self::refresh) on a node with a keyholder.
+    fn refresh_for<'a>(
+        &'a self,
+        _keyholder: &'a Keyholder,
+        cluster_id: &'a ClusterId,
+    ) -> BoxFuture<'a, Result<(), SealerError>> {
+        self.refresh(cluster_id)
+    }
+
     /// Makes a data key that [`open_in`](Self::open_in) opens.
     fn generate_for<'a>(
         &'a self,
@@ -69,13 +78,17 @@ pub trait Sealer: Send + Sync {
         data_key: &'a DataKey,
         cluster_id: &'a ClusterId,
     ) -> BoxFuture<'a, Result<(), SealerError>> {
-        Box::pin(async move {
-            let plain = self.unwrap(data_key, cluster_id).await?;
-            let recipient = keyholder.recipient()?;
-            let parcel = scrubbed(move || Parcel::of_data_key(&plain, &recipient)).map_err(SealerError::Config)?;
-            Ok(keyholder.open_data_key(*cluster_id, data_key.id, DataKeySecret::Parcel(parcel)).await?)
-        })
+        Box::pin(async move { pass_on(self.unwrap(data_key, cluster_id).await?, keyholder).await })
     }
+}
+
+/// Opens a data key in the keyholder, and erases it here.
+pub(super) async fn pass_on(plain: PlainDataKey, keyholder: &Keyholder) -> Result<(), SealerError> {
+    let cluster_id = *plain.cluster_id();
+    let id = *plain.id();
+    let recipient = keyholder.recipient()?;
+    let parcel = scrubbed(move || Parcel::of_data_key(&plain, &recipient)).map_err(SealerError::Config)?;
+    Ok(keyholder.open_data_key(cluster_id, id, DataKeySecret::Parcel(parcel)).await?)
 }
 
 /// Why a data key could not be made or opened. Names calls and keys, never secrets.

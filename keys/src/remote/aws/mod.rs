@@ -1,9 +1,8 @@
 //! Sets up the clients of the AWS SDK, and classifies their errors.
 
-mod arn;
 mod connection;
 mod errors;
+pub(crate) mod relay;
 
-pub(crate) use arn::KeyArn;
 pub(crate) use connection::Connection;
 pub(crate) use errors::{by_code, code, failed_with};

@@ -1,0 +1,280 @@
+//! Calls `kms:Decrypt` over a TLS connection of the keyholder's own, whose bytes the node relays.
+//!
+//! Anybody can make an envelope, so only one that came from KMS itself holds a data key that the host does not know.
+//! The host signs the request, but cannot bend it: the keyholder writes the request line, the operation and the framing,
+//! sends one request on a connection, and reads one response.
+
+use crate::envelope::RecipientKey;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use consigner_base::bail;
+use consigner_base::error::{Context as _, Error};
+use consigner_keys::PlainDataKey;
+use consigner_keys::keyholder::kms::{KmsFault, NODE_HEADERS, Progress, SignedDecrypt, encryption_context};
+use consigner_keys::remote::KeyArn;
+use consigner_rules::primitives::ClusterId;
+use rustls::client::Resumption;
+use rustls::time_provider::TimeProvider;
+use rustls::{ClientConfig, ClientConnection, RootCertStore};
+use rustls_pki_types::pem::PemObject as _;
+use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, HashMap};
+use std::io::{ErrorKind, Read as _, Write as _};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+use zeroize::Zeroizing;
+
+/// A request has an attestation document of 7 KB and a session token of 1 to 4.
+const REQUEST_BYTES_MAX: usize = 48 * 1024;
+/// Handshake and response together have about 8 KB.
+const RECEIVED_BYTES_MAX: usize = 64 * 1024;
+/// The node does not say when it gives a call up, so a new call displaces the oldest.
+pub(crate) const CALLS_MAX: usize = 128;
+/// The node gives up after 5 s.
+const CALL_LIFE: Duration = Duration::from_secs(30);
+
+/// The KMS key that the image names, and the calls under way.
+pub(crate) struct Kms {
+    /// As all its replicas are named.
+    key: String,
+    roots: Arc<RootCertStore>,
+    calls: Mutex<Calls>,
+}
+
+#[derive(Default)]
+struct Calls {
+    begun: u64,
+    waiting: BTreeMap<u64, Call>,
+}
+
+impl Kms {
+    /// Takes the ARN of the key, and the CAs of KMS's servers as PEM.
+    pub(crate) fn new(key: &str, ca: &str) -> Result<Self, Error> {
+        if KeyArn::parse(key).filter(KeyArn::is_key).and_then(|arn| arn.server_name()).is_none() {
+            bail!("{key:?} is not the ARN of a KMS key; write arn:aws:kms:REGION:ACCOUNT:key/ID, not an alias or id");
+        }
+        let mut roots = RootCertStore::empty();
+        for certificate in CertificateDer::pem_slice_iter(ca.as_bytes()) {
+            let certificate = certificate.context("the CAs of KMS are not valid PEM")?;
+            roots.add(certificate).context("one of the CAs of KMS is no X.509 certificate")?;
+        }
+        if roots.is_empty() {
+            bail!("no CA is given for KMS; give Amazon's root certificates as PEM");
+        }
+        Ok(Self { key: KeyArn::of_any_region(key), roots: Arc::new(roots), calls: Mutex::default() })
+    }
+
+    /// Whether this is the ARN of the key, or of one of its replicas.
+    pub(crate) fn names(&self, key: &str) -> bool {
+        KeyArn::parse(key).is_some() && KeyArn::of_any_region(key) == self.key
+    }
+
+    /// Begins a call. The time must be that of the keyholder's own attestation document: the host sets every other clock.
+    pub(crate) fn begin(&self, request: &SignedDecrypt, now_ms: u64) -> Result<Progress<PlainDataKey>, KmsFault> {
+        let key = checked_key(request)?;
+        let server_name = KeyArn::parse(&key).and_then(|arn| arn.server_name());
+        let server_name = server_name.filter(|_| self.names(&key)).ok_or(KmsFault::OtherKey)?;
+        let http = http_request(request, &server_name)?;
+        let mut tls = self.connect(server_name, now_ms).ok_or(KmsFault::Tls)?;
+        // rustls holds it back until the server is verified.
+        tls.writer().write_all(http.as_bytes()).map_err(|_| KmsFault::Tls)?;
+        let call = Call {
+            tls,
+            key,
+            cluster_id: request.cluster_id,
+            data_key: request.data_key,
+            began: Instant::now(),
+            received: 0,
+            response: Zeroizing::new(Vec::new()),
+        };
+        let mut calls = self.calls();
+        calls.begun += 1;
+        let id = calls.begun;
+        drop(calls);
+        self.wait(id, call)
+    }
+
+    /// Continues a call with bytes from KMS. Any result but [`Progress::Relay`] ends it.
+    pub(crate) fn relay(
+        &self,
+        id: u64,
+        bytes: &[u8],
+        recipient: &RecipientKey,
+    ) -> Result<Progress<PlainDataKey>, KmsFault> {
+        let call = self.calls().waiting.remove(&id);
+        let mut call = call.filter(|call| call.began.elapsed() < CALL_LIFE).ok_or(KmsFault::Dropped)?;
+        call.receive(bytes)?;
+        match parse_response(&call.response)? {
+            None => self.wait(id, call),
+            Some((200, body)) => call.open(body, recipient).map(Progress::Opened),
+            Some((status, body)) => Ok(Progress::Refused { status, body: error_document(body).unwrap_or_default() }),
+        }
+    }
+
+    fn connect(&self, server_name: String, now_ms: u64) -> Option<ClientConnection> {
+        let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
+        let clock = Arc::new(Attested(UnixTime::since_unix_epoch(Duration::from_millis(now_ms))));
+        let builder = ClientConfig::builder_with_details(provider, clock).with_safe_default_protocol_versions().ok()?;
+        let mut config = builder.with_root_certificates(Arc::clone(&self.roots)).with_no_client_auth();
+        config.resumption = Resumption::disabled();
+        ClientConnection::new(Arc::new(config), ServerName::try_from(server_name).ok()?).ok()
+    }
+
+    /// Keeps the call until the node brings more.
+    fn wait(&self, id: u64, mut call: Call) -> Result<Progress<PlainDataKey>, KmsFault> {
+        let mut bytes = Vec::new();
+        while call.tls.wants_write() {
+            call.tls.write_tls(&mut bytes).map_err(|_| KmsFault::Tls)?;
+        }
+        let mut calls = self.calls();
+        calls.waiting.retain(|_, call| call.began.elapsed() < CALL_LIFE);
+        calls.waiting.insert(id, call);
+        if calls.waiting.len() > CALLS_MAX {
+            calls.waiting.pop_first();
+        }
+        Ok(Progress::Relay { call: id, bytes })
+    }
+
+    fn calls(&self) -> MutexGuard<'_, Calls> {
+        self.calls.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[derive(Debug)]
+struct Attested(UnixTime);
+
+impl TimeProvider for Attested {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(self.0)
+    }
+}
+
+struct Call {
+    tls: ClientConnection,
+    /// The ARN in the request.
+    key: String,
+    cluster_id: ClusterId,
+    data_key: [u8; 16],
+    began: Instant,
+    received: usize,
+    response: Zeroizing<Vec<u8>>,
+}
+
+impl Call {
+    fn receive(&mut self, mut bytes: &[u8]) -> Result<(), KmsFault> {
+        self.received += bytes.len();
+        if self.received > RECEIVED_BYTES_MAX {
+            return Err(KmsFault::BadResponse);
+        }
+        // Nothing is read after the server has closed the connection.
+        while !bytes.is_empty() && self.tls.read_tls(&mut bytes).map_err(|_| KmsFault::Tls)? > 0 {
+            self.tls.process_new_packets().map_err(|error| {
+                if matches!(error, rustls::Error::InvalidCertificate(_)) { KmsFault::Untrusted } else { KmsFault::Tls }
+            })?;
+            if self
+                .tls
+                .reader()
+                .read_to_end(&mut self.response)
+                .is_err_and(|error| error.kind() != ErrorKind::WouldBlock)
+            {
+                return Err(KmsFault::Tls);
+            }
+        }
+        Ok(())
+    }
+
+    fn open(&self, body: &[u8], recipient: &RecipientKey) -> Result<PlainDataKey, KmsFault> {
+        #[derive(Deserialize)]
+        #[serde(rename_all = "PascalCase")]
+        struct Decrypted {
+            key_id: String,
+            ciphertext_for_recipient: Option<String>,
+        }
+        let decrypted: Decrypted = serde_json::from_slice(body).map_err(|_| KmsFault::BadResponse)?;
+        if decrypted.key_id != self.key {
+            return Err(KmsFault::OtherKey);
+        }
+        let envelope = BASE64_STANDARD.decode(decrypted.ciphertext_for_recipient.ok_or(KmsFault::NoEnvelope)?);
+        let secret = envelope.ok().and_then(|envelope| recipient.open(&envelope)).ok_or(KmsFault::BadEnvelope)?;
+        Ok(PlainDataKey::new(self.data_key, self.cluster_id, &secret))
+    }
+}
+
+/// The key in a body that asks for an envelope of the named data key, and for nothing else.
+fn checked_key(request: &SignedDecrypt) -> Result<String, KmsFault> {
+    #[derive(Deserialize)]
+    #[serde(rename_all = "PascalCase", deny_unknown_fields)]
+    struct Body {
+        key_id: String,
+        encryption_context: HashMap<String, String>,
+        #[serde(rename = "CiphertextBlob")]
+        _ciphertext: IgnoredAny,
+        #[serde(rename = "Recipient")]
+        _recipient: HashMap<String, String>,
+    }
+    let header_bytes: usize = request.headers.iter().map(|(name, value)| name.len() + value.len()).sum();
+    if header_bytes + request.body.len() > REQUEST_BYTES_MAX {
+        return Err(KmsFault::BadRequest);
+    }
+    let context = encryption_context(&request.cluster_id, &request.data_key);
+    let body = serde_json::from_str::<Body>(&request.body).ok().filter(|body| body.encryption_context == context);
+    body.map(|body| body.key_id).ok_or(KmsFault::BadRequest)
+}
+
+fn http_request(request: &SignedDecrypt, server_name: &str) -> Result<String, KmsFault> {
+    let mut text = format!(
+        "POST / HTTP/1.1\r\nhost: {server_name}\r\nx-amz-target: TrentService.Decrypt\r\n\
+         content-type: application/x-amz-json-1.1\r\ncontent-length: {}\r\nconnection: close\r\n",
+        request.body.len()
+    );
+    let mut unused = NODE_HEADERS.to_vec();
+    for (name, value) in &request.headers {
+        let at = unused.iter().position(|allowed| allowed == name).ok_or(KmsFault::BadRequest)?;
+        // A line break would begin another header, or another request.
+        if !value.bytes().all(|byte| byte == b' ' || byte.is_ascii_graphic()) {
+            return Err(KmsFault::BadRequest);
+        }
+        text.extend([unused.swap_remove(at), ": ", value, "\r\n"]);
+    }
+    text.extend(["\r\n", &request.body]);
+    Ok(text)
+}
+
+/// Status and body of the first response; `None` while it is incomplete. KMS always states the length.
+pub(crate) fn parse_response(bytes: &[u8]) -> Result<Option<(u16, &[u8])>, KmsFault> {
+    let Some(end) = bytes.windows(4).position(|window| window == b"\r\n\r\n") else { return Ok(None) };
+    let (status, length) = parse_head(&bytes[..end]).ok_or(KmsFault::BadResponse)?;
+    let length = match length {
+        Some(length) => length,
+        None if status == 200 => return Err(KmsFault::BadResponse),
+        // A load balancer's error: the status says enough.
+        None => 0,
+    };
+    Ok(bytes[end + 4..].get(..length).map(|body| (status, body)))
+}
+
+/// The status, and the length of the body if nothing contradicts it.
+fn parse_head(head: &[u8]) -> Option<(u16, Option<usize>)> {
+    let head = String::from_utf8_lossy(head).to_ascii_lowercase();
+    let mut lines = head.split("\r\n");
+    let status = lines.next()?.strip_prefix("http/1.1 ")?.split(' ').next()?.parse().ok()?;
+    let is_framing = |line: &&str| line.starts_with("content-length:") || line.starts_with("transfer-encoding:");
+    let length = match lines.filter(is_framing).collect::<Vec<_>>()[..] {
+        [only] => only.strip_prefix("content-length:").and_then(|length| length.trim().parse().ok()),
+        _ => None,
+    };
+    Some((status, length))
+}
+
+/// Code and message of KMS's error, so that nothing else in a response reaches the node.
+fn error_document(body: &[u8]) -> Option<String> {
+    #[derive(Deserialize, Serialize)]
+    struct Refusal {
+        #[serde(rename = "__type")]
+        code: String,
+        #[serde(alias = "Message")]
+        message: Option<String>,
+    }
+    serde_json::to_string(&serde_json::from_slice::<Refusal>(body).ok()?).ok()
+}

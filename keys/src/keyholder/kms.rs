@@ -1,0 +1,116 @@
+//! The messages of a `kms:Decrypt` whose TLS connection ends in the keyholder. The node signs it and relays the bytes.
+
+use consigner_rules::primitives::ClusterId;
+use serde::{Deserialize, Serialize};
+use std::collections::HashMap;
+use std::fmt;
+
+/// The headers that the node may set. The keyholder writes all others, and so chooses operation and framing.
+pub const NODE_HEADERS: [&str; 7] = [
+    "amz-sdk-invocation-id",
+    "amz-sdk-request",
+    "authorization",
+    "user-agent",
+    "x-amz-date",
+    "x-amz-security-token",
+    "x-amz-user-agent",
+];
+
+/// The encryption context of a data key.
+#[must_use]
+pub fn encryption_context(cluster_id: &ClusterId, data_key: &[u8; 16]) -> HashMap<String, String> {
+    HashMap::from([
+        ("consigner:cluster-id".to_owned(), hex::encode(cluster_id.as_bytes())),
+        ("consigner:data-key-id".to_owned(), hex::encode(data_key)),
+    ])
+}
+
+/// The node's part of the request.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SignedDecrypt {
+    /// The cluster of the data key.
+    pub cluster_id: ClusterId,
+    /// The id of the data key.
+    pub data_key: [u8; 16],
+    /// Some of [`NODE_HEADERS`], with their values.
+    pub headers: Vec<(String, String)>,
+    /// The JSON that the signature covers.
+    pub body: String,
+}
+
+/// The headers hold credentials.
+impl fmt::Debug for SignedDecrypt {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "SignedDecrypt({})", hex::encode(self.data_key))
+    }
+}
+
+/// How far a call has come. `T` stands for the data key.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Progress<T> {
+    /// The node sends these bytes to KMS, if any, and brings the next that it receives.
+    Relay {
+        /// Names the call in the next request.
+        call: u64,
+        /// TLS records.
+        #[serde(with = "serde_bytes")]
+        bytes: Vec<u8>,
+    },
+    /// KMS gave the data key.
+    Opened(T),
+    /// KMS answered with another status than 200.
+    Refused {
+        /// The HTTP status.
+        status: u16,
+        /// KMS's own error document; empty if it sent anything else.
+        body: String,
+    },
+}
+
+impl<T> Progress<T> {
+    /// The same without the data key, which goes to `keep`.
+    pub fn keeping<E>(self, keep: impl FnOnce(T) -> Result<(), E>) -> Result<Progress<()>, E> {
+        Ok(match self {
+            Self::Relay { call, bytes } => Progress::Relay { call, bytes },
+            Self::Opened(data_key) => Progress::Opened(keep(data_key)?),
+            Self::Refused { status, body } => Progress::Refused { status, body },
+        })
+    }
+}
+
+/// Why the keyholder gave up a call.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
+pub enum KmsFault {
+    /// The request names another key than the image.
+    #[error(
+        "the keyholder's image does not name this KMS key; use the key that it names, or build an image for this one"
+    )]
+    OtherKey,
+    /// The request is too long, or has a header or field that it must not have.
+    #[error("the keyholder refuses the form of the request to KMS; run the same release in node and keyholder")]
+    BadRequest,
+    /// The call is not known, or not any more.
+    #[error("the keyholder has dropped the call to KMS: it took too long, or too many were under way")]
+    Dropped,
+    /// The certificate is refused.
+    #[error(
+        "the server has no valid certificate for kms.REGION.amazonaws.com from a CA that the keyholder's image names; \
+         check the endpoint, and that no proxy intercepts TLS"
+    )]
+    Untrusted,
+    /// TLS failed otherwise.
+    #[error("the keyholder's TLS connection to KMS failed; check that the endpoint speaks HTTPS")]
+    Tls,
+    /// The response is too long, or no HTTP.
+    #[error("the keyholder cannot read the response of KMS; check the endpoint")]
+    BadResponse,
+    /// KMS ignored the attestation document.
+    #[error(
+        "the response has a plaintext or nothing in place of an envelope (CiphertextForRecipient): this KMS ignores \
+         attestation documents; check the endpoint"
+    )]
+    NoEnvelope,
+    /// The envelope does not open.
+    #[error("the envelope from KMS holds no data key for this keyholder")]
+    BadEnvelope,
+}
