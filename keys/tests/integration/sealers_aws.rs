@@ -61,14 +61,18 @@ fn record_error(error: SealerError) -> UnwrapError {
     assert!(!error.is_transient(), "{error}");
     match error {
         SealerError::Record(error) => error,
-        SealerError::Call(_) | SealerError::NewDataKey(_) | SealerError::Config(_) => panic!("{error}"),
+        SealerError::Call(_) | SealerError::NewDataKey(_) | SealerError::Config(_) | SealerError::Keyholder(_) => {
+            panic!("{error}")
+        }
     }
 }
 
 fn call_failure(error: &SealerError) -> Failure {
     match error {
         SealerError::Call(error) => error.failure,
-        SealerError::Record(_) | SealerError::NewDataKey(_) | SealerError::Config(_) => panic!("{error}"),
+        SealerError::Record(_) | SealerError::NewDataKey(_) | SealerError::Config(_) | SealerError::Keyholder(_) => {
+            panic!("{error}")
+        }
     }
 }
 

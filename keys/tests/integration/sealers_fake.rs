@@ -55,7 +55,9 @@ fn envelope(data: &str) -> String {
 fn call_error(error: SealerError) -> consigner_keys::remote::CallError {
     match error {
         SealerError::Call(error) => error,
-        SealerError::Record(_) | SealerError::NewDataKey(_) | SealerError::Config(_) => panic!("{error}"),
+        SealerError::Record(_) | SealerError::NewDataKey(_) | SealerError::Config(_) | SealerError::Keyholder(_) => {
+            panic!("{error}")
+        }
     }
 }
 

@@ -55,14 +55,16 @@ fn record_error(error: SealerError) -> UnwrapError {
     match error {
         SealerError::Record(error) => error,
         SealerError::Call(error) => panic!("{error}"),
-        SealerError::NewDataKey(_) | SealerError::Config(_) => panic!("{error}"),
+        SealerError::NewDataKey(_) | SealerError::Config(_) | SealerError::Keyholder(_) => panic!("{error}"),
     }
 }
 
 fn call_failure(error: &SealerError) -> Failure {
     match error {
         SealerError::Call(error) => error.failure,
-        SealerError::Record(_) | SealerError::NewDataKey(_) | SealerError::Config(_) => panic!("{error}"),
+        SealerError::Record(_) | SealerError::NewDataKey(_) | SealerError::Config(_) | SealerError::Keyholder(_) => {
+            panic!("{error}")
+        }
     }
 }
 
