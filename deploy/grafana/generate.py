@@ -227,6 +227,10 @@ KEYS = [
           {"{{sealer}} on {{instance}}": ours("consigner_sealer_up")}),
     graph("Calls to key services", "Calls to KMS, Vault and secret stores, by outcome.", "reqps",
           {"{{sealer}}: {{outcome}}": f"sum by (sealer, outcome) {rate('consigner_sealer_calls_total')}"}, empty="None"),
+    graph("Keyholders", "Since the node's start. A node signs nothing while its keyholder is down.", "none",
+          {"up on {{instance}}": ours("consigner_keyholder_up"),
+           "restarts on {{instance}}": ours("consigner_keyholder_connections_total - 1 > 0"),
+           "refused on {{instance}}: {{reason}}": ours("consigner_keyholder_refusals_total > 0")}, empty="No keyholder"),
 ]
 
 ARCHIVE = [

@@ -4,7 +4,7 @@ use super::audit::{self, NodeAudit};
 use super::keyholder;
 use consigner_api::{App, NodeReadiness};
 use consigner_net::{ListenerCounters, prometheus};
-use metrics::{describe_counter, describe_gauge, gauge};
+use metrics::{counter, describe_counter, describe_gauge, gauge};
 use std::sync::Arc;
 
 const CLUSTER_INFO: &str = "consigner_cluster_info";
@@ -25,6 +25,11 @@ pub(super) fn before_scrape(
     consigner_api::describe_metrics();
     audit::describe();
     describe();
+    // An alert sees a first increase only in a series that is there.
+    counter!(keyholder::CONNECTIONS).increment(0);
+    for reason in ["slashable", "not_agreed", "wrong_root"] {
+        counter!(keyholder::REFUSALS, "reason" => reason).increment(0);
+    }
     gauge!(CLUSTER_INFO, "cluster_id" => app.identity.cluster_id.to_string()).set(1.0);
     let idle = consigner_api::IdleGauges::default();
     move || {
