@@ -3,6 +3,7 @@
 mod client;
 pub mod frame;
 pub mod kms;
+mod order;
 mod parcel;
 mod protocol;
 mod refusal;
