@@ -3,7 +3,7 @@
 //! Its standard input is a pipe that only this program holds open, so it also exits when this program is killed.
 
 use crate::cluster::process::{self, SignalError};
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process_group};
 use std::fs::OpenOptions;
 use std::io;
 use std::path::{Path, PathBuf};
@@ -62,7 +62,7 @@ impl Node {
         let begin = usize::try_from(output.metadata()?.len()).unwrap_or(usize::MAX);
         let mut command = Command::new(binary);
         command.arg("run").arg("--config").arg(config).arg("--stop-with-stdin");
-        command.stdin(Stdio::piped()).stdout(output.try_clone()?).stderr(output).kill_on_drop(true);
+        command.stdin(Stdio::piped()).stdout(output.try_clone()?).stderr(output).process_group(0).kill_on_drop(true);
         let mut child = command.spawn()?;
         let pid = child.id().ok_or_else(|| io::Error::other("the node ended at once"))?;
         // `Child::wait` closes the standard input first, which would stop the node.
@@ -95,6 +95,14 @@ impl Node {
             return Err(NodeError::Gone { said: self.said() });
         }
         Ok(process::signal(self.pid, &self.fleet, signal)?)
+    }
+
+    /// Signals it and its children at once, as a service manager or a terminal does.
+    pub fn signal_group(&self, signal: Signal) -> Result<(), NodeError> {
+        let group = self.child.id().and_then(|pid| Pid::from_raw(pid.try_into().ok()?));
+        let group = group.ok_or_else(|| NodeError::Gone { said: self.said() })?;
+        Ok(kill_process_group(group, signal)
+            .map_err(|error| SignalError::System { pid: self.pid, source: error.into() })?)
     }
 
     /// Waits for the process to exit.

@@ -18,6 +18,8 @@ pub struct NodeConfig {
     pub network: String,
     /// The section `keys.sealer`, in one line.
     pub sealer: String,
+    /// Further entries of the section `keys`, in one line, each followed by a comma.
+    pub keys: String,
     /// Addresses of the load balancers in front of its API.
     pub balancers: Vec<String>,
     /// Interop validators that it imports if the cluster lacks them.
@@ -42,6 +44,7 @@ impl NodeConfig {
             port,
             network: "mainnet".to_owned(),
             sealer: "{local: {key-file: ../sealing.key}}".to_owned(),
+            keys: String::new(),
             balancers: Vec::new(),
             validators: 0,
             join_token_file: None,
@@ -63,6 +66,13 @@ impl NodeConfig {
         self
     }
 
+    /// Adds an entry to the section `keys`.
+    #[must_use]
+    pub fn with_keys(mut self, entry: &str) -> Self {
+        self.keys = format!("{}{entry}, ", self.keys);
+        self
+    }
+
     /// Adds these sections.
     #[must_use]
     pub fn with(mut self, more: &str) -> Self {
@@ -74,6 +84,12 @@ impl NodeConfig {
     #[must_use]
     pub fn api_url(&self) -> String {
         format!("https://127.0.0.1:{}", self.port)
+    }
+
+    /// The URL of its metrics.
+    #[must_use]
+    pub fn metrics_url(&self) -> String {
+        format!("http://127.0.0.1:{}/metrics", self.port + 2)
     }
 
     /// Its peer address.
@@ -109,7 +125,7 @@ impl NodeConfig {
     /// The text of its configuration. Paths are relative to its directory.
     #[must_use]
     pub fn config(&self) -> String {
-        let Self { node, cluster_id, port, network, sealer, balancers, validators, more, .. } = self;
+        let Self { node, cluster_id, port, network, sealer, keys, balancers, validators, more, .. } = self;
         let token = self.join_token_file.as_ref();
         let token =
             token.map_or_else(String::new, |file| format!(", join-token-file: {:?}", file.display().to_string()));
@@ -134,7 +150,7 @@ peer:
 metrics: {{listen: "127.0.0.1:{metrics}"}}
 keymanager: {{enabled: true, rate: {{per-second: 0}}}}
 limits: {{admin: {{per-second: 0}}, keymanager: {{per-second: 0}}, failed-credentials: {{free: 0}}}}
-keys: {{sealer: {sealer}, import: {{interop-count: {validators}}}}}
+keys: {{sealer: {sealer}, {keys}import: {{interop-count: {validators}}}}}
 {more}"#,
             more = with_test_defaults(more)
         )

@@ -63,6 +63,13 @@ pub struct Harness {
 impl Harness {
     /// Prepares a fleet of the given size, starts `members` and forms a cluster of them.
     pub async fn found(machines: u16, members: &[u64], overlay: &str) -> Self {
+        let mut harness = Self::idle(machines, members, overlay).await;
+        harness.form(&members.iter().map(|id| harness.node_config(*id)).collect::<Vec<_>>()).await;
+        harness
+    }
+
+    /// Prepares a fleet of the given size, and starts nothing.
+    pub async fn idle(machines: u16, members: &[u64], overlay: &str) -> Self {
         let binary = binary::up_to_date().await.unwrap();
         let turn = Turn::wait().await.unwrap();
         let fleet = Fleet::new(&binary, machines).unwrap();
@@ -70,7 +77,7 @@ impl Harness {
         let (chain, targets) = (Chain::mainnet().unwrap(), Targets::to(members));
         let watch = Watch::start(recorder.clone());
         let overlay = overlay.to_owned();
-        let mut harness = Self {
+        Self {
             nodes: BTreeMap::new(),
             fleet,
             recorder,
@@ -80,13 +87,15 @@ impl Harness {
             faults: Vec::new(),
             overlay,
             _turn: turn,
-        };
-        for id in members {
-            harness.start(*id);
         }
-        harness.fleet.init(members).await.unwrap();
-        harness.until_ready(members).await;
-        harness
+    }
+
+    /// Starts nodes with these configurations, and forms a cluster of them.
+    pub async fn form(&mut self, node_configs: &[NodeConfig]) {
+        node_configs.iter().for_each(|node_config| self.start_at(node_config));
+        let members: Vec<u64> = node_configs.iter().map(|node_config| node_config.node).collect();
+        self.fleet.init(&members).await.unwrap();
+        self.until_ready(&members).await;
     }
 
     /// A node's default configuration.
