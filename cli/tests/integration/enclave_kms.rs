@@ -1,7 +1,8 @@
-//! Data keys from KMS for a real, sandboxed keyholder with a test device. The test plays its node, honest or not.
+//! Data keys from KMS for a real, sandboxed keyholder with a test device. Its node is real, or played by the test.
 #![cfg(feature = "aws")]
 
-use crate::common::{START, consigner, until};
+use crate::common::{self, Dev, START, attestation, consigner, eventually, mainnet, output, until};
+use consigner_devnet::signing::Signed;
 use consigner_keyholder::attestation::{Expected, Pcr, read_unverified};
 use consigner_keyholder::test_kms::{KEY, SECRET_ACCESS_KEY, TestKms};
 use consigner_keyholder::test_nsm::{self, Serving, TestNsm, TestRoot};
@@ -26,8 +27,8 @@ use tokio::net::UnixStream;
 const CLUSTER: ClusterId = ClusterId([1; 16]);
 const IMAGE: Pcr = [1; 48];
 const SIGNER: Pcr = [8; 48];
-/// Set in the child process of a test.
-const CHILD: &str = "CONSIGNER_TEST_CHILD";
+/// Set in the child process of a test. The parent chooses the port, as it knows those of its other tests.
+const BASE_PORT: &str = "CONSIGNER_TEST_BASE_PORT";
 
 struct Aws {
     root: TestRoot,
@@ -38,7 +39,7 @@ impl Aws {
     /// The SDK reads the environment, which tests share. So this runs the calling test again in a process of its own,
     /// and returns a value only there.
     fn in_child() -> Option<Self> {
-        if std::env::var_os(CHILD).is_some() {
+        if std::env::var_os(BASE_PORT).is_some() {
             let root = TestRoot::new().unwrap();
             let kms = TestKms::start(Expected { root: root.der(), pcr0: vec![IMAGE], pcr8: Some(SIGNER) }).unwrap();
             std::fs::write(std::env::var_os("SSL_CERT_FILE").unwrap(), &kms.ca).unwrap();
@@ -46,11 +47,13 @@ impl Aws {
         }
         let home = tempfile::tempdir().unwrap();
         let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args([std::thread::current().name().unwrap(), "--exact"]).env_clear().env(CHILD, "1");
+        command.args([std::thread::current().name().unwrap(), "--exact"]).env_clear();
+        command.env(BASE_PORT, common::free_base_port(1).to_string());
         command.env("HOME", home.path()).env("TMPDIR", home.path()).env("SSL_CERT_FILE", home.path().join("ca.pem"));
         command.env("AWS_ACCESS_KEY_ID", "AKIATEST").env("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY);
         command.env("AWS_SESSION_TOKEN", "session").env("AWS_EC2_METADATA_DISABLED", "true");
-        let printed = String::from_utf8(command.output().unwrap().stdout).unwrap();
+        let ended = command.output().unwrap();
+        let printed = String::from_utf8([ended.stderr, ended.stdout].concat()).unwrap();
         assert!(printed.contains(" 1 passed;"), "{printed}");
         None
     }
@@ -91,8 +94,10 @@ impl Aws {
     }
 }
 
+struct Process(Child);
+
 struct Enclave {
-    process: Child,
+    _process: Process,
     _device: Serving,
     dir: tempfile::TempDir,
 }
@@ -105,14 +110,14 @@ impl Enclave {
         std::fs::write(dir.path().join("settings"), serde_json::to_vec(&settings).unwrap()).unwrap();
         let arguments = "keyholder run --listen socket --watermarks watermarks --nsm nsm --settings settings";
         let process = consigner().current_dir(dir.path()).args(arguments.split(' ')).spawn().unwrap();
-        Self { process, _device: device, dir }
+        Self { _process: Process(process), _device: device, dir }
     }
 }
 
-impl Drop for Enclave {
+impl Drop for Process {
     fn drop(&mut self) {
-        let _ended = self.process.kill();
-        let _reaped = self.process.wait();
+        let _ended = self.0.kill();
+        let _reaped = self.0.wait();
     }
 }
 
@@ -224,4 +229,61 @@ async fn a_kms_that_ignores_the_attestation_is_an_error() {
             assert!(error.to_string().contains("ignores attestation documents"), "{error}");
         }
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_node_moves_its_keys_to_kms_imports_and_signs_after_a_restart() {
+    let Some(aws) = Aws::in_child() else { return };
+    let work = tempfile::tempdir().unwrap();
+    let dir = work.path();
+    let port = std::env::var(BASE_PORT).unwrap();
+    let mut dev = Dev::start(dir, &["--nodes", "1", "--validators", "2", "--base-port", &port]);
+    dev.until_ready();
+    dev.signal(rustix::process::Signal::TERM);
+    assert_eq!(dev.ended(common::STOP).code(), Some(0));
+    std::fs::write(dir.join("root.pem"), aws.root.pem()).unwrap();
+    let file = dir.join("node1/config.yaml");
+    let mut config: serde_json::Value = serde_saphyr::from_str(&std::fs::read_to_string(&file).unwrap()).unwrap();
+    config["keys"]["sealer"]["use"] = json!("aws-kms");
+    let endpoint = format!("https://{}", aws.kms.address);
+    config["keys"]["sealer"]["aws-kms"] = json!({ "key-id": KEY, "region": "eu-central-1", "endpoint": endpoint });
+    let start = |mut config: serde_json::Value| {
+        let enclave = Enclave::start(&aws, IMAGE);
+        let address = enclave.dir.path().join("socket");
+        let pcr0 = [format!("0x{}", hex::encode(IMAGE))];
+        config["keys"]["keyholder"] = json!({ "address": address, "pcr0": pcr0, "root-ca": "../root.pem" });
+        std::fs::write(&file, config.to_string()).unwrap();
+        (Process(consigner().args(["run", "--config"]).arg(&file).spawn().unwrap()), enclave)
+    };
+    let run = |arguments: &[&str]| output(&[arguments, &["--dir", dir.to_str().unwrap()]].concat());
+    let until_open = |keys: u64| {
+        eventually("open keys", START, || {
+            let status: serde_json::Value = serde_json::from_str(&run(&["cluster", "status", "--json"]).1).ok()?;
+            (status["nodes"][0]["status"]["description"]["keys_open"] == keys).then_some(())
+        });
+    };
+
+    let running = start(config.clone());
+    until_open(2);
+    let secret = interop_secret(1_000);
+    let import = dir.join("import");
+    std::fs::create_dir(&import).unwrap();
+    std::fs::write(import.join("key.yaml"), format!("type: file-raw\nprivateKey: \"{}\"\n", *secret.expose_hex()))
+        .unwrap();
+    for command in
+        [["keys", "rewrap", "--to", "aws-kms"], ["keys", "import", "--web3signer-config", import.to_str().unwrap()]]
+    {
+        let (code, stdout, stderr) = run(&command);
+        assert_eq!(code, 0, "{stdout}{stderr}");
+    }
+    drop(running);
+
+    config["keys"]["sealer"].as_object_mut().unwrap().remove("local").unwrap();
+    let _running = start(config);
+    until_open(3);
+    let signer = common::deployment(dir).signer(1).unwrap();
+    let signed = common::patiently(&signer, &attestation(&mainnet(), secret.public_key(), 1, 1)).await;
+    assert!(matches!(signed, Signed::Signature(_)), "{signed:?}");
+    let calls = aws.calls();
+    assert!(calls.iter().all(|call| call.ends_with(" 200") && !call.starts_with("Decrypt -")), "{calls:?}");
 }
