@@ -16,7 +16,7 @@ pub(crate) const ES384: [u8; 4] = [0xa1, 0x01, 0x38, 0x22];
 pub(crate) const DIGEST: &str = "SHA384";
 
 /// AWS limits the payload to 16 KiB; real documents have about 5.
-const DOCUMENT_BYTES_MAX: usize = 17 * 1024;
+pub const DOCUMENT_BYTES_MAX: usize = 17 * 1024;
 const NESTING_MAX: usize = 8;
 const COSE_SIGN1_TAG: u64 = 18;
 /// How far the time of a document may be from the verifier's.

@@ -3,6 +3,7 @@
 use crate::attestation::{self, AttestationError, Document, Expected};
 use crate::envelope::RecipientKey;
 use crate::nsm::Nsm;
+use crate::settings::Settings;
 use crate::tls::TlsKey;
 use consigner_base::error::Result;
 use consigner_base::time::now_ms;
@@ -14,6 +15,7 @@ pub(crate) struct OwnKeys {
     pub(crate) tls: TlsKey,
     pub(crate) parcels: ParcelKey,
     pub(crate) enclave: Option<Enclave>,
+    settings: Root,
 }
 
 /// What only an enclave has.
@@ -26,15 +28,26 @@ pub(crate) struct Enclave {
 }
 
 impl OwnKeys {
-    pub(crate) fn generate(nsm: Option<Nsm>, root: Vec<u8>) -> Result<Self> {
+    pub(crate) fn generate(nsm: Option<Nsm>, settings: &Settings) -> Result<Self> {
+        let root = settings.root()?;
         let enclave = nsm.map(|nsm| RecipientKey::generate().map(|kms| Enclave { nsm, kms, root })).transpose()?;
-        Ok(Self { tls: TlsKey::from_pkcs8(&TlsKey::generate_pkcs8()?)?, parcels: ParcelKey::generate()?, enclave })
+        Ok(Self {
+            tls: TlsKey::from_pkcs8(&TlsKey::generate_pkcs8()?)?,
+            parcels: ParcelKey::generate()?,
+            enclave,
+            settings: settings.digest(),
+        })
     }
 
     /// Blocks on the security module.
     pub(crate) fn attest(&self, nonce: &Root, node_key: Root) -> std::result::Result<Identity, Refusal> {
-        let mut identity =
-            Identity { tls_key: self.tls.name(), recipient: self.parcels.recipient(), node_key, document: None };
+        let mut identity = Identity {
+            tls_key: self.tls.name(),
+            recipient: self.parcels.recipient(),
+            node_key,
+            settings: self.settings,
+            document: None,
+        };
         if let Some(Enclave { nsm, kms, .. }) = &self.enclave {
             let document = nsm.attest(&nonce.0, &identity.user_data(), kms.public_der());
             identity.document = Some(document.map_err(|_| Refusal::NoAttestation)?.into());
@@ -51,13 +64,17 @@ impl Enclave {
     }
 
     /// The key of another enclave, if that has the same image or the same signer. Blocks on the security module.
-    pub(crate) fn sibling(&self, signed: &[u8]) -> std::result::Result<Recipient, Refusal> {
+    ///
+    /// It must have the same settings too. An image that the signer made for another master key, such as one that has
+    /// leaked, would reseal the keys under that.
+    pub(crate) fn sibling(&self, signed: &[u8], settings: &Settings) -> std::result::Result<Recipient, Refusal> {
         let own = self.own_document()?;
         let verify = |pcr0, pcr8| {
             attestation::verify(signed, &Expected { root: self.root.clone(), pcr0, pcr8 }, None, own.timestamp_ms)
         };
         let document = verify(vec![own.pcr0], None).or_else(|_| verify(Vec::new(), Some(own.pcr8))).map_err(refusal)?;
-        Ok(Identity::from_user_data(&document.user_data).ok_or(Refusal::UntrustedDocument)?.recipient)
+        let sibling = Identity::from_user_data(&document.user_data).ok_or(Refusal::UntrustedDocument)?;
+        if sibling.settings == settings.digest() { Ok(sibling.recipient) } else { Err(Refusal::OtherSettings) }
     }
 }
 

@@ -65,7 +65,7 @@ pub(crate) async fn serve_unconfined(parts: Parts, keyring: KeyringOptions, has_
     let Parts { socket, settings, master_key, watermarks, nsm } = parts;
     let mut master_keys = MasterKeys::default();
     master_key.map(|key| master_keys.add(key, &settings)).transpose()?;
-    let own = OwnKeys::generate(nsm, settings.root()?)?;
+    let own = OwnKeys::generate(nsm, &settings)?;
     let acceptor = own.tls.acceptor()?;
     let master_keys = Mutex::new(master_keys);
     let kms = settings.kms()?;

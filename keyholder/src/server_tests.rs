@@ -263,17 +263,28 @@ async fn secrets_go_only_to_an_enclave_of_the_same_image_or_signer() {
     let root = TestRoot::new().unwrap();
     let settings = Settings { root_ca: Some(root.pem()), ..Settings::default() };
     let receiver = consigner_keys::keyholder::ParcelKey::generate().unwrap();
-    let user_data = [[0; 32], receiver.recipient().0.0, [0; 32]].concat();
-    let document = |root: &TestRoot, pcr0: u8, pcr8: u8, clock_offset_ms| {
+    let document_with = |settings: &Settings, root: &TestRoot, pcr0: u8, pcr8: u8, clock_offset_ms| {
+        let user_data = [[0; 32], receiver.recipient().0.0, [0; 32], settings.digest().0].concat();
         let dir = tempfile::tempdir().unwrap();
         let nsm = TestNsm::new(root, [pcr0; 48], [pcr8; 48]).unwrap();
         nsm.set_clock_offset_ms(clock_offset_ms);
         let _serving = nsm.serve(&dir.path().join("nsm")).unwrap();
         Nsm::open(&dir.path().join("nsm")).unwrap().attest(&[1], &user_data, &[1]).unwrap()
     };
+    let document = |root, pcr0, pcr8, clock_offset_ms| document_with(&settings, root, pcr0, pcr8, clock_offset_ms);
+    let leaked = Settings { key_file_digest: Some(new_master_key().digest()), ..settings.clone() };
+    let foreign_root = TestRoot::new().unwrap();
     let master_key = new_master_key();
     for (own_pcr8, askers, image) in [
-        (8, vec![(document(&root, 1, 0, 0), None), (document(&root, 2, 8, 0), None)], "signed"),
+        (
+            8,
+            vec![
+                (document(&root, 1, 0, 0), None),
+                (document(&root, 2, 8, 0), None),
+                (document_with(&leaked, &root, 2, 8, 0), Some(Refusal::OtherSettings)),
+            ],
+            "signed",
+        ),
         (
             0,
             vec![
@@ -282,7 +293,7 @@ async fn secrets_go_only_to_an_enclave_of_the_same_image_or_signer() {
                 (document(&root, 2, 8, 0), Some(Refusal::WrongMeasurement)),
                 (document(&root, 0, 0, 0), Some(Refusal::DebugEnclave)),
                 (document(&root, 1, 0, -600_000), Some(Refusal::OldDocument)),
-                (document(&TestRoot::new().unwrap(), 1, 0, 0), Some(Refusal::UntrustedDocument)),
+                (document(&foreign_root, 1, 0, 0), Some(Refusal::UntrustedDocument)),
             ],
             "unsigned",
         ),

@@ -236,7 +236,8 @@ impl Service {
     }
 
     fn hand_over(&self, document: &[u8]) -> Reply {
-        let to = self.shared.own.enclave.as_ref().ok_or(Refusal::NoAttestation)?.sibling(document)?;
+        let to =
+            self.shared.own.enclave.as_ref().ok_or(Refusal::NoAttestation)?.sibling(document, &self.shared.settings)?;
         let master_keys = lock(&self.shared.master_keys).parcels(&to)?;
         Ok(Answer::HandOver(HandOver { master_keys, data_keys: lock(&self.data_keys).parcels(&to)? }))
     }

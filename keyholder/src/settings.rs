@@ -36,6 +36,11 @@ impl Settings {
         self.kms_key.as_ref().map(|key| Kms::new(key, ca)).transpose()
     }
 
+    /// What an enclave attests of them.
+    pub(crate) fn digest(&self) -> Root {
+        crate::tls::sha256(&consigner_rules::codec::encode(self))
+    }
+
     /// The root of attestation documents, DER.
     pub(crate) fn root(&self) -> Result<Vec<u8>> {
         let Some(text) = &self.root_ca else { return Ok(attestation::aws_root()) };

@@ -37,7 +37,7 @@ impl TlsKey {
     pub fn from_pkcs8(der: &[u8]) -> Result<Self> {
         let private = any_eddsa_type(&PrivatePkcs8KeyDer::from(der))?;
         let public = private.public_key().context("the key has no public part")?.to_vec();
-        let name = name_of(&public);
+        let name = sha256(&public);
         Ok(Self { key: Arc::new(CertifiedKey::new(vec![public.into()], private)), name })
     }
 
@@ -68,13 +68,13 @@ impl TlsKey {
 
 /// The [name](TlsKey::name) of the key that the other side has proved.
 pub(crate) fn peer_key(connection: &CommonState) -> Option<Root> {
-    Some(name_of(connection.peer_certificates()?.first()?))
+    Some(sha256(connection.peer_certificates()?.first()?))
 }
 
-fn name_of(public_key: &[u8]) -> Root {
-    let mut name = Root([0; Root::LENGTH]);
-    name.0.copy_from_slice(digest(&SHA256, public_key).as_ref());
-    name
+pub(crate) fn sha256(bytes: &[u8]) -> Root {
+    let mut hash = Root([0; Root::LENGTH]);
+    hash.0.copy_from_slice(digest(&SHA256, bytes).as_ref());
+    hash
 }
 
 /// Takes any key whose owner signs the handshake.

@@ -62,7 +62,7 @@ impl Watermarks {
         for (number, slot) in slots.iter().enumerate().skip(1).filter(|(_, slot)| !is_empty(*slot)) {
             let Some((public_key, history)) = decode(slot) else {
                 bail!(
-                    "slot {number} is damaged; move the file away, and the cluster's slashing protection alone covers what it knew"
+                    "slot {number} is damaged; move the file away: the cluster's slashing protection does not need it"
                 );
             };
             state.histories.insert(public_key, (number, history));

@@ -110,7 +110,9 @@ pub struct Identity {
     pub recipient: Recipient,
     /// SHA-256 of the TLS key of the node that it serves.
     pub node_key: Root,
-    /// An enclave's attestation document, which has the three as its user data.
+    /// SHA-256 of its settings, which name its master key.
+    pub settings: Root,
+    /// An enclave's attestation document, which has the four as its user data.
     pub document: Option<ByteBuf>,
 }
 
@@ -118,15 +120,21 @@ impl Identity {
     /// The user data of its attestation document.
     #[must_use]
     pub fn user_data(&self) -> Vec<u8> {
-        [self.tls_key.0, self.recipient.0.0, self.node_key.0].concat()
+        [self.tls_key.0, self.recipient.0.0, self.node_key.0, self.settings.0].concat()
     }
 
     /// The identity that a document attests.
     #[must_use]
     pub fn from_user_data(user_data: &[u8]) -> Option<Self> {
-        let (&[tls_key, recipient, node_key], []) = user_data.as_chunks() else { return None };
+        let (&[tls_key, recipient, node_key, settings], []) = user_data.as_chunks() else { return None };
         let recipient = Recipient(Root(recipient));
-        Some(Self { tls_key: Root(tls_key), recipient, node_key: Root(node_key), document: None })
+        Some(Self {
+            tls_key: Root(tls_key),
+            recipient,
+            node_key: Root(node_key),
+            settings: Root(settings),
+            document: None,
+        })
     }
 }
 

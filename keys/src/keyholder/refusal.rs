@@ -56,6 +56,8 @@ pub enum Refusal {
     DebugEnclave,
     #[error("no keys for an enclave that has neither the same image (PCR0) nor the same signer (PCR8)")]
     WrongMeasurement,
+    #[error("no keys for an enclave whose image names another master key or other CAs; unlock it, or let it ask KMS")]
+    OtherSettings,
     #[error("the keyholder has no random bytes, or a data key has sealed as many keys as it may")]
     Failed,
     #[error(transparent)]
@@ -83,7 +85,7 @@ impl Refusal {
             Self::UntrustedDocument => "untrusted_document",
             Self::OldDocument => "old_document",
             Self::DebugEnclave => "debug_enclave",
-            Self::WrongMeasurement => "wrong_measurement",
+            Self::WrongMeasurement | Self::OtherSettings => "wrong_measurement",
             Self::Failed => "failed",
             Self::Kms(_) => "kms_call",
         })

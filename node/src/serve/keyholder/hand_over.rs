@@ -6,6 +6,7 @@ use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Out
 use consigner_base::backoff::Backoff;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
+use consigner_keyholder::attestation::DOCUMENT_BYTES_MAX;
 use consigner_keyholder::identity;
 use consigner_keys::keyholder::{Answer, HandOver, KeyholderError, Request};
 use consigner_keys::sealing::LOCAL_SEALER;
@@ -34,6 +35,9 @@ pub(in crate::serve) fn giving(keyholder: Arc<Keyholder>, audit: Auditor) -> OnK
 
 async fn give(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOver> {
     keyholder.identity()?.document.context("its keyholder is no enclave")?;
+    if document.len() > DOCUMENT_BYTES_MAX {
+        bail!("{} bytes are no attestation document", document.len());
+    }
     let Answer::HandOver(secrets) = keyholder.ask(Request::HandOver(document.into())).await? else {
         return Err(KeyholderError::Unexpected.into());
     };
