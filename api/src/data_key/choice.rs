@@ -150,6 +150,9 @@ fn obstacle(member: &Result<Description, String>, held: &DataKeyUsage) -> Option
         let why = sealer.error.clone().filter(|_| held.keys == 0 || description.keys_waiting > 0)?;
         return Some(if why == BEING_OPENED { Obstacle::Opening } else { Obstacle::Closed(why) });
     };
+    if let Some(why) = &sealing.keyholder_error {
+        return Some(Obstacle::Unknown(why.clone()));
+    }
     let Some(DataKeyHealth { open, error, .. }) = sealing.data_keys.get(&hex::encode(held.id)) else {
         return not_arrived();
     };
@@ -174,7 +177,13 @@ mod tests {
             (hex::encode([id; 16]), DataKeyHealth { open: "ol".contains(state), current: id == master, error })
         };
         let data_keys = (0..).zip(states.chars()).map(health).collect();
-        let sealing = Sealing { in_use: "local".to_owned(), master: Some(master.to_string()), error: None, data_keys };
+        let sealing = Sealing {
+            in_use: "local".to_owned(),
+            master: Some(master.to_string()),
+            error: None,
+            data_keys,
+            keyholder_error: None,
+        };
         Ok(Description { sealing: Some(sealing), ..Description::default() })
     }
 

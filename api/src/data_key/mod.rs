@@ -46,6 +46,7 @@ pub fn describe_keys(key_loader: &KeyLoader) -> Description {
             in_use: in_use.kind().to_owned(),
             master: in_use.master_id(),
             error: key_loader.sealer_error(),
+            keyholder_error: key_loader.keyholder_trouble(),
             data_keys: status.data_keys.iter().map(data_key).collect(),
         }),
         ..Description::default()

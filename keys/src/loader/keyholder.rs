@@ -93,7 +93,8 @@ impl KeyLoader {
     }
 
     /// Why the keyholder is not connected, if there is one.
-    pub(super) fn keyholder_trouble(&self) -> Option<String> {
+    #[must_use]
+    pub fn keyholder_trouble(&self) -> Option<String> {
         self.keyring.keyholder()?.trouble()
     }
 
@@ -141,6 +142,7 @@ impl KeyLoader {
 
     fn retry(&self) {
         self.index().retry(Instant::now());
+        self.probe_due.send_replace(());
         self.changed.send_replace(());
     }
 

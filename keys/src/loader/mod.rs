@@ -125,6 +125,8 @@ pub struct KeyLoader {
     index: Mutex<DataKeyIndex>,
     /// Signalled on every change that `run` or `settled` may wait for.
     changed: watch::Sender<()>,
+    /// Signalled when the keyholder is new or was unlocked, which outdates the last probe.
+    probe_due: watch::Sender<()>,
 }
 
 impl KeyLoader {
@@ -132,7 +134,14 @@ impl KeyLoader {
     #[must_use]
     pub fn new(keyring: Arc<Keyring>, sealers: Sealers, cluster_id: ClusterId) -> Arc<Self> {
         let (changed, _) = watch::channel(());
-        Arc::new(Self { keyring, sealers, cluster_id, index: Mutex::default(), changed })
+        Arc::new(Self {
+            keyring,
+            sealers,
+            cluster_id,
+            index: Mutex::default(),
+            changed,
+            probe_due: watch::Sender::new(()),
+        })
     }
 
     /// Holds exactly these keys from now on; called when the whole state is replaced (start, snapshot).

@@ -1,7 +1,7 @@
 //! Probes the sealers regularly. A node with open keys would otherwise not notice before a restart that it lost access.
 
 use super::{KeyLoader, KeyLoaderError};
-use crate::sealing::{Sealer, SealerError};
+use crate::sealing::{LOCAL_SEALER, Sealer, SealerError};
 use consigner_base::error::one_line;
 use consigner_rules::command::DataKey;
 use futures::future::join_all;
@@ -16,8 +16,9 @@ impl KeyLoader {
     pub async fn watch(self: Arc<Self>) {
         // Separately, so that one that hangs does not delay another.
         let watch = async |sealer| loop {
+            let mut due = self.probe_due.subscribe();
             self.probe_sealer(sealer).await;
-            tokio::time::sleep(PROBE_INTERVAL).await;
+            let _interval_is_over = tokio::time::timeout(PROBE_INTERVAL, due.changed()).await;
         };
         join_all(self.sealers.iter().map(watch)).await;
     }
@@ -32,6 +33,9 @@ impl KeyLoader {
         let open = self.index().open_of(kind);
         let tried = open.iter().map(|record| async move {
             let probe_error = match file_fault(sealer, Some(record.clone())).await {
+                None if self.would_expose(sealer, record) => {
+                    self.try_throwaway(sealer).await.err().map(|error| one_line(&error))
+                }
                 None => self.probe_data_key(record).await.err().map(|error| one_line(&error)),
                 fault => fault,
             };
@@ -81,6 +85,18 @@ impl KeyLoader {
             let _known_as_before = self.refresh(sealer).await;
             return Ok(());
         }
+        self.try_throwaway(sealer).await
+    }
+
+    /// Whether a probe would bring a data key that a keyholder keeps into this process, and another can stand for it.
+    fn would_expose(&self, sealer: &Arc<dyn Sealer>, record: &DataKey) -> bool {
+        let Some(keyholder) = self.keyring.keyholder() else { return false };
+        let is_enclave = keyholder.identity().is_ok_and(|identity| identity.document.is_some());
+        let passes_through = !is_enclave && sealer.kind() != LOCAL_SEALER;
+        passes_through && sealer.kind() == self.sealers.in_use().kind() && sealer.is_current(record)
+    }
+
+    async fn try_throwaway(&self, sealer: &Arc<dyn Sealer>) -> Result<(), KeyLoaderError> {
         let (record, _) = self.generate(sealer).await?;
         let probed = self.probe_data_key(&record).await;
         self.discard_data_key(&record.id);

@@ -75,6 +75,9 @@ pub struct Sealing {
     pub error: Option<String>,
     /// The data keys of the cluster, by id in hexadecimal.
     pub data_keys: BTreeMap<String, DataKeyHealth>,
+    /// Why its keyholder is not connected. Then it cannot tell what it can open.
+    #[serde(default)]
+    pub keyholder_error: Option<String>,
 }
 
 /// A data key on one node.
