@@ -12,6 +12,7 @@ use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
 use futures::future::BoxFuture;
+use std::collections::BTreeMap;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,8 +32,10 @@ struct Files {
     /// As at the start, the current one first.
     keys: Vec<(PathBuf, Fingerprint)>,
     master_id: Option<String>,
-    /// The keys of the current file: a passphrase may have several variants.
-    current: Mutex<Vec<Fingerprint>>,
+    /// The keys that were found in the files, and whether in the current one. A passphrase may have several variants.
+    found: Mutex<BTreeMap<Fingerprint, bool>>,
+    /// Held while the files are read for the keyholder: stretching a passphrase takes much memory.
+    reading: tokio::sync::Mutex<()>,
     /// When the files were last found to have these keys.
     stamps: Mutex<Vec<Option<Stamp>>>,
 }
@@ -51,9 +54,13 @@ impl KeyholderSealer {
     #[must_use]
     pub fn with_files(keyholder: Arc<Keyholder>, local: &LocalSealer, read: ReadLocalSealer) -> Self {
         let keys = local.fingerprints();
-        let current = Mutex::new(keys.iter().take(1).map(|(_, fingerprint)| *fingerprint).collect());
+        let found = Mutex::new(keys.iter().map(|(_, key)| (*key, local.is_current_key(key))).collect());
+        let reading = tokio::sync::Mutex::default();
         let stamps = Mutex::new(stamps(&keys));
-        Self { keyholder, files: Some(Arc::new(Files { read, master_id: local.master_id(), keys, current, stamps })) }
+        Self {
+            keyholder,
+            files: Some(Arc::new(Files { read, master_id: local.master_id(), keys, found, reading, stamps })),
+        }
     }
 
     fn fingerprint(&self) -> Option<Fingerprint> {
@@ -65,10 +72,17 @@ impl KeyholderSealer {
 
     /// Asks, and once more after giving the keyholder the master key for `data_key`, or else the current one.
     async fn ask(&self, request: Request, data_key: Option<&DataKey>) -> Result<Answer, SealerError> {
-        let answer = self.keyholder.ask(request.clone()).await;
-        let (Err(KeyholderError::Refused(Refusal::NoMasterKey)), Some(files)) = (&answer, self.files.clone()) else {
-            return Ok(answer?);
-        };
+        let Some(shared) = &self.files else { return Ok(self.keyholder.ask(request).await?) };
+        let _turn = shared.reading.lock().await;
+        // The keyholder may still have a key whose file is no longer named, but would not after its restart.
+        let wanted = data_key.map(MasterKey::fingerprint_in).transpose()?;
+        if wanted.is_none_or(|wanted| lock(&shared.found).contains_key(&wanted)) {
+            match self.keyholder.ask(request.clone()).await {
+                Err(KeyholderError::Refused(Refusal::NoMasterKey)) => {}
+                answer => return Ok(answer?),
+            }
+        }
+        let files = Arc::clone(shared);
         let recipient = self.keyholder.recipient()?;
         let data_key = data_key.cloned();
         let encrypt = move || {
@@ -91,12 +105,8 @@ impl Files {
             let wrapped = hex::encode(wanted.unwrap_or_default());
             return Err(UnwrapError::OtherKeyFile { data_key, wrapped, own: local.fingerprint() }.into());
         };
-        let mut current = lock(&self.current);
-        if local.fingerprints() == self.keys
-            && local.is_current_key(&key.fingerprint())
-            && !current.contains(&key.fingerprint())
-        {
-            current.push(key.fingerprint());
+        if local.fingerprints() == self.keys {
+            lock(&self.found).insert(key.fingerprint(), local.is_current_key(&key.fingerprint()));
         }
         Ok(key)
     }
@@ -136,7 +146,7 @@ impl Sealer for KeyholderSealer {
 
     fn is_current(&self, data_key: &DataKey) -> bool {
         MasterKey::fingerprint_in(data_key).is_ok_and(|wrapped| match &self.files {
-            Some(files) => lock(&files.current).contains(&wrapped),
+            Some(files) => lock(&files.found).get(&wrapped) == Some(&true),
             None => self.fingerprint().is_none_or(|own| own == wrapped),
         })
     }

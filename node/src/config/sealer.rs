@@ -16,6 +16,8 @@ pub struct SealerConfig {
     pub in_use: SealerKind,
     /// `keys.sealer.local`.
     pub local: Option<LocalConfig>,
+    /// Whether a keyholder can have a key file that the node has not; a child has only what the node gives it.
+    pub keyholder_may_have_key_file: bool,
     /// `keys.sealer.aws-kms`.
     pub aws_kms: Option<AwsKmsConfig>,
     /// `keys.sealer.vault-transit`.
@@ -78,11 +80,12 @@ impl SealerKind {
 impl Resolver<'_> {
     pub(super) fn sealer(&mut self) -> SealerConfig {
         let in_use = self.word("keys.sealer.use").and_then(SealerKind::from_word);
-        // A keyholder may have the key file in the node's place; a child has only what the node gives it.
         let keyholder = self.settings.text("keys.keyholder.address");
-        let needs_no_file = keyholder.is_some_and(|address| !address.eq_ignore_ascii_case("child"));
+        let keyholder_may_have_key_file = keyholder.is_some_and(|address| !address.eq_ignore_ascii_case("child"));
         match in_use {
-            Some(SealerKind::Local) if !needs_no_file && !self.is_set("keys.sealer.local.passphrase-file") => {
+            Some(SealerKind::Local)
+                if !keyholder_may_have_key_file && !self.is_set("keys.sealer.local.passphrase-file") =>
+            {
                 let why = "keys.sealer.use is local, which needs a path here or a keys.sealer.local.passphrase-file \
                            (a new key file: openssl rand -hex 32)";
                 self.needs("keys.sealer.local.key-file", why);
@@ -100,6 +103,7 @@ impl Resolver<'_> {
         SealerConfig {
             in_use: in_use.unwrap_or(SealerKind::Local),
             local: self.local_sealer(),
+            keyholder_may_have_key_file,
             aws_kms: self.aws_kms(),
             vault_transit: self.vault_transit(),
         }

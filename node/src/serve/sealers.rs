@@ -3,7 +3,7 @@
 //! An unusable file stops the start. An unreachable service does not: it is retried until it answers.
 
 use crate::config::SealerConfig;
-use crate::config::sealer::{LocalConfig, LocalSecret, SealerKind};
+use crate::config::sealer::{LocalConfig, LocalSecret};
 use consigner_keys::keystore::MemoryLimit;
 use consigner_keys::memory::scrubbed;
 use consigner_keys::sealing::{KeyFileError, LOCAL_SEALER, PASSPHRASE_MEMORY_BYTES};
@@ -57,7 +57,7 @@ pub async fn build(
                 Arc::new(KeyholderSealer::with_files(Arc::clone(keyholder), &sealer, read))
             }
         });
-    } else if let Some(keyholder) = keyholder.filter(|_| config.in_use == SealerKind::Local) {
+    } else if let Some(keyholder) = keyholder.filter(|_| config.keyholder_may_have_key_file) {
         sealers.push(Arc::new(KeyholderSealer::without_files(Arc::clone(keyholder))));
     }
     #[cfg(feature = "aws")]

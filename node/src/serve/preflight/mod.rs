@@ -102,6 +102,16 @@ fn warn(config: &Config, user: &User, diagnostics: &mut Diagnostics<'_>) {
             diagnostics.warn("cluster.join-token-file", format!("{why}; the node cannot join with it"));
         }
     }
+    let sealer = &config.keys.sealer;
+    let is_enclave = config.keys.keyholder.as_ref().is_some_and(|keyholder| keyholder.enclave.is_some());
+    for (key, is_set) in
+        [("keys.sealer.local", sealer.local.is_some()), ("keys.sealer.vault-transit", sealer.vault_transit.is_some())]
+    {
+        if is_enclave && is_set {
+            let what = "root on this host can open its data keys without the enclave; remove it once no key is sealed under them";
+            diagnostics.warn(key, what.to_owned());
+        }
+    }
     // No refusal: the cluster may hold the keys already, and a check may run without the node's variables.
     for (key, what) in crate::source::unusable_logins(&config.keys.source) {
         diagnostics.warn(key, what);
