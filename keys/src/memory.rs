@@ -8,6 +8,8 @@ use std::io;
 const SCRUBBED_STACK_BYTES: usize = 128 << 10;
 
 /// Runs `work` and overwrites the stack that it used: a move copies a secret, and only the last copy erases itself.
+///
+/// Keep `work` narrow: a value that is built on a used stack takes what lay there to the heap, in its unused bytes.
 pub fn scrubbed<T>(work: impl FnOnce() -> T) -> T {
     #[inline(never)]
     fn apart<T>(work: impl FnOnce() -> T) -> T {

@@ -10,6 +10,7 @@ use super::record::UnwrapError;
 use super::sealer::{Sealer, SealerError};
 use crate::keystore::{MemoryLimit, SPARE_BYTES};
 use crate::locked::{Arena, Slot};
+use crate::memory::scrubbed;
 use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
 use consigner_rules::primitives::ClusterId;
@@ -48,24 +49,25 @@ impl LocalSealer {
 
     /// Reads a key file: 32 raw bytes, or 64 hexadecimal digits with an optional `0x` and line end.
     pub fn from_key_file(path: &Path) -> Result<Self, KeyFileError> {
-        Ok(Self::of(path, &*key_file::read(path)?, None))
+        Ok(Self::of(path, MasterKey::from_key_file(path)?, None))
     }
 
     /// Reads a passphrase of at least 16 bytes (a line end does not count) and stretches it with scrypt, N 2^17, r 8,
     /// p 1, salted with the cluster id: 128 MiB and about half a second on the calling thread.
     pub fn from_passphrase_file(path: &Path, cluster_id: &ClusterId) -> Result<Self, KeyFileError> {
-        let passphrase = Passphrase::read(path)?;
+        let passphrase = scrubbed(|| Passphrase::read(path))?;
+        let key = stretched(passphrase.variants.first(), cluster_id);
         let derived = DerivedKeys {
             cluster_id: *cluster_id,
-            digest: Arena::new().store(&passphrase.digest()),
+            digest: scrubbed(|| Arena::new().store(&passphrase.digest())),
             is_plain: passphrase.is_plain,
             others: passphrase.variants.iter().skip(1).map(|_| OnceLock::new()).collect(),
         };
-        Ok(Self::of(path, &passphrase::key_of(passphrase.variants.first(), cluster_id), Some(derived)))
+        Ok(Self::of(path, key, Some(derived)))
     }
 
-    fn of(path: &Path, key: &[u8; 32], passphrase: Option<DerivedKeys>) -> Self {
-        let file = MasterFile { path: path.to_owned(), key: MasterKey::new(key), passphrase };
+    fn of(path: &Path, key: MasterKey, passphrase: Option<DerivedKeys>) -> Self {
+        let file = MasterFile { path: path.to_owned(), key, passphrase };
         Self { current: Arc::new(file), previous: Vec::new() }
     }
 
@@ -153,6 +155,10 @@ impl LocalSealer {
     }
 }
 
+fn stretched(passphrase: &[u8], cluster_id: &ClusterId) -> MasterKey {
+    scrubbed(|| MasterKey::new(&passphrase::key_of(passphrase, cluster_id)))
+}
+
 impl MasterFile {
     fn is_plain(&self) -> bool {
         self.passphrase.as_ref().is_none_or(|derived| derived.is_plain)
@@ -177,9 +183,7 @@ impl MasterFile {
             return;
         }
         for ((variant, bytes), other) in passphrase.variants.iter().skip(1).zip(others) {
-            if other.get_or_init(|| MasterKey::new(&passphrase::key_of(bytes, cluster_id))).fingerprint()
-                == *fingerprint
-            {
+            if other.get_or_init(|| stretched(bytes, cluster_id)).fingerprint() == *fingerprint {
                 tracing::warn!(%file, "a data key opens with {variant}");
                 return;
             }

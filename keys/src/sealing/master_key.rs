@@ -9,6 +9,7 @@ use super::cipher::{self, CIPHERTEXT_BYTES, Cipher, NONCE_BYTES};
 use super::key_file::{self, KeyFileError};
 use super::record::{self, UnwrapError};
 use crate::locked::{Arena, Slot};
+use crate::memory::scrubbed;
 use crate::random::random;
 use consigner_base::error::Error;
 use consigner_rules::command::DataKey;
@@ -43,7 +44,7 @@ impl MasterKey {
 
     /// Reads a key file, as [`LocalSealer::from_key_file`](super::LocalSealer::from_key_file) does.
     pub fn from_key_file(path: &Path) -> Result<Self, KeyFileError> {
-        Ok(Self::new(&*key_file::read(path)?))
+        scrubbed(|| Ok(Self::new(&*key_file::read(path)?)))
     }
 
     /// Its fingerprint.
