@@ -144,6 +144,10 @@ impl Sealer for KeyholderSealer {
         self.files.as_ref().map_or(Ok(()), |files| files.check())
     }
 
+    fn gives_master_key(&self) -> bool {
+        self.files.is_some()
+    }
+
     fn is_current(&self, data_key: &DataKey) -> bool {
         MasterKey::fingerprint_in(data_key).is_ok_and(|wrapped| match &self.files {
             Some(files) => lock(&files.found).get(&wrapped) == Some(&true),

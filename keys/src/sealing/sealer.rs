@@ -33,6 +33,11 @@ pub trait Sealer: Send + Sync {
         Ok(())
     }
 
+    /// Whether the node reads the master key from a file and gives it to its keyholder.
+    fn gives_master_key(&self) -> bool {
+        false
+    }
+
     /// Whether a data key is wrapped under the current master key; if not, `rewrap` has something to do.
     fn is_current(&self, data_key: &DataKey) -> bool;
 
