@@ -3,8 +3,8 @@
 use crate::admin::cluster::{accept_restart, init, join_tokens, members, status};
 use crate::admin::policy::{apply, check, show, tokens};
 use crate::admin::{
-    archive, audit_anchors, backup, data_keys, history_export, history_import, history_recorded, keys, keys_idle,
-    reload, resume, rewrap, watermarks,
+    archive, audit_anchors, backup, data_keys, history_export, history_import, history_recorded, keyholder, keys,
+    keys_idle, reload, resume, rewrap, watermarks,
 };
 use crate::admission::authorize::Requirement;
 use crate::admission::middleware::Deadline;
@@ -78,7 +78,7 @@ pub(crate) fn key_manager() -> Vec<Endpoint> {
 }
 
 pub(crate) fn administration() -> Vec<Endpoint> {
-    [cluster_administration(), content_administration()].into_iter().flatten().collect()
+    [cluster_administration(), keyholder_administration(), content_administration()].into_iter().flatten().collect()
 }
 
 const fn admin(path: &'static str, verb: AdminVerb, deadline: Deadline, handler: Handler) -> Endpoint {
@@ -95,7 +95,7 @@ fn cluster_administration() -> Vec<Endpoint> {
         // Validator clients may ask how the last reload went, as in Web3Signer.
         endpoint(
             "/reload",
-            Requirement::Either(Operation::ListKeys, Operation::Admin(Reload)),
+            Requirement::AnyOf(&[Operation::ListKeys, Operation::Admin(Reload)]),
             SHORT,
             get(reload::get),
         ),
@@ -122,6 +122,18 @@ fn cluster_administration() -> Vec<Endpoint> {
         admin(path::JOIN_TOKENS_REVOKE, Cluster, LONG, post(join_tokens::revoke)),
         admin(path::BACKUP, Cluster, LONG, get(backup::get)),
         admin(path::RESUME, Cluster, LONG, post(resume::post)),
+    ]
+}
+
+/// Both work on a node without a quorum or a cluster.
+fn keyholder_administration() -> Vec<Endpoint> {
+    use AdminVerb::{Cluster, KeysImport, Status};
+    use Operation::Admin;
+    // Whoever imports, unlocks or runs `doctor` verifies the keyholder first.
+    let verifies = Requirement::AnyOf(&[Admin(Status), Admin(KeysImport), Admin(Cluster)]);
+    vec![
+        endpoint(path::KEYHOLDER, verifies, SHORT, get(keyholder::get)),
+        endpoint(path::KEYHOLDER_UNLOCK, Requirement::WithoutQuorum(Admin(Cluster)), LONG, post(keyholder::unlock)),
     ]
 }
 

@@ -61,6 +61,9 @@ pub(crate) enum ApiError {
     /// The text names this node's cluster.
     #[error("{0}, the request is for another one: take this node out of the client's list")]
     OtherCluster(String),
+    /// The request is encrypted for a keyholder that this node does not have.
+    #[error("{0}")]
+    OtherKeyholder(String),
     /// A redirect to `target` at the leader.
     #[error("this node does not lead; ask {api_url}")]
     NotLeader { api_url: String, target: Option<OriginalTarget> },
@@ -109,7 +112,7 @@ impl ApiError {
             Self::UnknownKey(_) => "unknown_key",
             Self::Refused { .. } | Self::OtherChain { .. } => "refused",
             Self::NotLeader { .. } => "redirected",
-            Self::Conflict(_) => "conflict",
+            Self::Conflict(_) | Self::OtherKeyholder(_) => "conflict",
             Self::Internal => "internal",
         }
     }
@@ -128,7 +131,7 @@ impl ApiError {
             Self::NoSuchPath | Self::NotOffered(_) | Self::UnknownKey(_) => StatusCode::NOT_FOUND,
             Self::MethodNotAllowed => StatusCode::METHOD_NOT_ALLOWED,
             Self::NotAcceptable => StatusCode::NOT_ACCEPTABLE,
-            Self::OtherCluster(_) => StatusCode::MISDIRECTED_REQUEST,
+            Self::OtherCluster(_) | Self::OtherKeyholder(_) => StatusCode::MISDIRECTED_REQUEST,
             Self::Body(BodyError::TooLarge { .. }) => StatusCode::PAYLOAD_TOO_LARGE,
             Self::Body(BodyError::Slow(_)) => StatusCode::REQUEST_TIMEOUT,
             Self::Body(BodyError::Broken(_)) => StatusCode::BAD_REQUEST,

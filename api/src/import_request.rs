@@ -8,11 +8,10 @@ use crate::audit::{Event, Operation, Outcome};
 use crate::cluster::wait_until_applied;
 use crate::error::ApiError;
 use crate::history::{check_future, merge, rises};
-use crate::key_floor::{ImportCandidate, KeyFloor};
+use crate::key_floor::{ImportCandidate, ImportSecret, KeyFloor};
 use crate::key_import::{Deletions, ImportOrigin, ImportResult, ImportStatus, import_keys};
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
-use consigner_keys::SecretKey;
 use consigner_rules::interchange::{Interchange, InterchangeError};
 use consigner_rules::policy::{self, AdminVerb};
 use consigner_rules::slashing::History;
@@ -24,7 +23,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) enum Item {
     /// A keystore whose key is held already, so it was not decrypted.
     Held(PublicKey),
-    Secret(PublicKey, SecretKey),
+    Secret(PublicKey, ImportSecret),
     /// The key that it names, if any, and why there is no secret.
     Unreadable(Option<PublicKey>, String),
 }
@@ -62,6 +61,10 @@ enum Status {
 impl KeyResult {
     pub(crate) const fn error(pubkey: Option<PublicKey>, why: String) -> Self {
         Self { pubkey, status: Status::Error, message: Some(why), log_index: None }
+    }
+
+    pub(crate) fn is_error(&self) -> bool {
+        self.status == Status::Error
     }
 }
 

@@ -5,6 +5,7 @@ use crate::cluster::held_keys;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_keys::SecretKey;
+use consigner_keys::keyholder::Parcel;
 use consigner_raft::Cluster;
 use consigner_raft::restore::{floor_of_running_epoch, newest_epoch};
 use consigner_rules::command::Floor;
@@ -39,9 +40,23 @@ pub struct ImportCandidate {
     /// The public key of `secret`.
     pub public_key: PublicKey,
     /// The validator's key.
-    pub secret: SecretKey,
+    pub secret: ImportSecret,
     /// What it has signed elsewhere.
     pub history: Option<HistoryImport>,
+}
+
+/// The secret of an [`ImportCandidate`].
+pub enum ImportSecret {
+    /// This process can read it.
+    Plain(SecretKey),
+    /// Only this node's keyholder can, which also checks that it belongs to the public key.
+    Encrypted(Parcel),
+}
+
+impl From<SecretKey> for ImportSecret {
+    fn from(secret: SecretKey) -> Self {
+        Self::Plain(secret)
+    }
 }
 
 /// The history that a key starts with when it arrives without one.

@@ -3,7 +3,7 @@
 use crate::audit::{self, Actor, AuditError, Auditor, DurableWrite};
 use crate::cluster::{BARRIER_DEADLINE, COMMIT_DEADLINE, held_keys};
 use crate::data_key::{current_data_key, renewed_data_key};
-use crate::key_floor::{ImportCandidate, KeyFloor};
+use crate::key_floor::{ImportCandidate, ImportSecret, KeyFloor};
 use consigner_base::error::one_line;
 use consigner_keys::{KeyLoader, KeyLoaderError};
 use consigner_raft::{Cluster, Logged};
@@ -221,7 +221,11 @@ async fn seal_all(
             let is_closed = matches!(why, KeyLoaderError::NotOpen { .. });
             KeyAttempt::NotSealed { why: one_line(&why), is_closed }
         };
-        secrets.iter().map(|candidate| key_loader.seal(&data_key, &candidate.secret).map_err(refused)).collect()
+        let seal = |candidate: &ImportCandidate| match &candidate.secret {
+            ImportSecret::Plain(secret) => key_loader.seal(&data_key, secret),
+            ImportSecret::Encrypted(parcel) => key_loader.seal_parcel(&data_key, candidate.public_key, parcel.clone()),
+        };
+        secrets.iter().map(|candidate| seal(candidate).map_err(refused)).collect()
     });
     sealing.await.unwrap_or_else(|panic| {
         tracing::error!(error = %panic, "sealing keys panicked");

@@ -51,7 +51,7 @@ pub use archive::{ArchiveAccess, ArchiveAccessError, ArchiveCall};
 pub use data_key::describe_keys;
 pub use health::{check_ready, record_gauges, record_ready};
 pub use idle::IdleGauges;
-pub use key_floor::{ImportCandidate, KeyFloor};
+pub use key_floor::{ImportCandidate, ImportSecret, KeyFloor};
 pub use key_import::{Deletions, ImportOrigin, ImportResult, ImportStatus, import_keys};
 pub use keymanager::auth::{KeyManagerListener, KeyManagerPolicy, KeyManagerProof};
 pub use keymanager::token::{TOKEN_BYTES_MAX, TOKEN_CHARS_MIN, TokenError, TokenHash};

@@ -8,6 +8,7 @@ use consigner_api::wire::InitMember;
 use consigner_devnet::deployment::Deployment;
 use consigner_net::ClientTls;
 use consigner_node::config::Problem;
+use consigner_node::config::keyholder::Measurements;
 use consigner_node::config::profile::Profile;
 use std::path::PathBuf;
 
@@ -95,9 +96,17 @@ impl AccessArgs {
         Ok(self.completed(true).map_err(usage)?.members)
     }
 
+    /// The enclaves that a profile accepts, if one names the cluster.
+    pub(super) fn enclave(&self) -> CommandResult<Measurements> {
+        if self.dir.is_some() {
+            return Ok(Measurements::default());
+        }
+        Ok(self.completed(true).map_err(usage)?.enclave)
+    }
+
     fn completed(&self, use_default: bool) -> Result<Profile, Problem> {
         let Self { endpoint: endpoints, ca, cert, key, profile, .. } = self.clone();
-        let flags = Profile { endpoints, ca, cert, key, members: Vec::new() };
+        let flags = Profile { endpoints, ca, cert, key, ..Profile::default() };
         flags.complete(profile.as_deref(), use_default, &|name| std::env::var(name).ok())
     }
 

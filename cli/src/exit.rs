@@ -2,6 +2,7 @@
 
 use crate::output;
 use consigner_base::error::Error;
+use futures::FutureExt as _;
 use std::fmt::{self, Display};
 
 /// The exit codes of all commands.
@@ -46,6 +47,13 @@ pub fn failed(message: impl Display) -> CommandError {
 /// An error with exit code 2.
 pub fn usage(message: impl Display) -> CommandError {
     CommandError { exit: Exit::Usage, message: message.to_string() }
+}
+
+/// Runs a command that talks over the network.
+pub(crate) fn blocking(command: impl Future<Output = CommandResult>) -> CommandResult {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    // Boxed: each kind of scheduler would get a copy of every command's code otherwise.
+    runtime.block_on(command.boxed_local())
 }
 
 impl<E: Into<Error>> From<E> for CommandError {

@@ -13,6 +13,7 @@ pub mod dev;
 mod docs_tests;
 pub mod doctor;
 mod durations;
+mod enclave;
 pub mod exit;
 mod from_web3signer;
 pub mod health;
@@ -33,8 +34,7 @@ pub use exit::Exit;
 
 use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use consigner_node::config::web3signer::{self, CommandLine};
-use exit::CommandResult;
-use futures::FutureExt as _;
+use exit::blocking;
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -166,11 +166,4 @@ impl Drop for FinishLog {
     fn drop(&mut self) {
         consigner_node::serve::logging::finish();
     }
-}
-
-/// Runs a command that talks over the network.
-fn blocking(command: impl Future<Output = CommandResult>) -> CommandResult {
-    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    // Boxed: each kind of scheduler would get a copy of every command's code otherwise.
-    runtime.block_on(command.boxed_local())
 }

@@ -1,20 +1,24 @@
 //! `GET /admin/v1/keys` and `POST /admin/v1/keys/import`.
 //!
-//! The import takes plain secrets that the operator's machine has decrypted, so that scrypt does not slow a signing node.
+//! The import takes secrets that the operator's machine has decrypted, so that scrypt does not slow a signing node. They
+//! are plain, or encrypted for the node's keyholder.
 
+use super::keyholder::check_recipient;
 use crate::admission::{Admin, BodyLimits, read_secret_body};
 use crate::cluster::genesis_root;
 use crate::data_key;
 use crate::error::ApiError;
 use crate::import_request::{ImportRequest, Item, KeyResult, Protection};
 use crate::json::Json;
+use crate::key_floor::ImportSecret;
 use crate::key_import::BATCH;
 use crate::offload::{compute, run_to_completion};
 use crate::secrets;
-use crate::wire::{Data, ImportKeys, KeyEntry, PlainKey};
+use crate::wire::{Data, EncryptedKey, ImportKeys, KeyEntry, PlainKey};
 use axum::extract::Request;
 use axum::response::{IntoResponse as _, Response};
 use consigner_keys::SecretKey;
+use consigner_keys::keyholder::Recipient;
 use consigner_keys::remote::SecretText;
 use consigner_rules::{PublicKey, Root};
 use std::collections::BTreeMap;
@@ -54,17 +58,24 @@ pub(crate) async fn import(mut admin: Admin, request: Request) -> Result<Json<Da
     admin.take_key_call_permit().await?;
     let body = read_secret_body(request, BodyLimits::SECRET_KEYS).await?;
     let root = genesis_root(&admin.app.cluster, ApiError::Unavailable)?;
-    let (items, protection, to_check) = compute(move || parse_import(&body, &root)).await??;
+    let ParsedImport { items, recipient, protection, to_check } = compute(move || parse_import(&body, &root)).await??;
+    if let Some(recipient) = &recipient {
+        check_recipient(&admin.app, recipient)?;
+    }
     let data = if to_check.is_empty() {
         let request = ImportRequest::begin(admin, protection, "from an operator").await?;
-        run_to_completion(import_all(request, items)).await?
+        run_to_completion(import_all(request, items, recipient)).await?
     } else {
         check(&admin, &protection, to_check).await?
     };
     Ok(Json(Data { data }))
 }
 
-async fn import_all(request: ImportRequest, items: Vec<Item>) -> Result<Vec<KeyResult>, ApiError> {
+async fn import_all(
+    request: ImportRequest,
+    items: Vec<Item>,
+    recipient: Option<Recipient>,
+) -> Result<Vec<KeyResult>, ApiError> {
     let mut results = Vec::with_capacity(items.len());
     let mut items = items.into_iter().peekable();
     while items.peek().is_some() {
@@ -74,6 +85,12 @@ async fn import_all(request: ImportRequest, items: Vec<Item>) -> Result<Vec<KeyR
             // Not a failure of the call: its answer must still report the keys that were imported.
             Err(why) => request.refuse(batch, &why).await?,
         });
+    }
+    let is_lost = |recipient| check_recipient(&request.admin.app, &recipient).is_err();
+    if results.iter().any(KeyResult::is_error) && recipient.is_some_and(is_lost) {
+        return Err(ApiError::Unavailable(
+            "the keyholder was lost during the import; some keys may be held".to_owned(),
+        ));
     }
     request.acknowledge(&mut results).await?;
     Ok(results)
@@ -89,17 +106,37 @@ async fn check(admin: &Admin, protection: &Protection, keys: Vec<PublicKey>) -> 
     Ok(keys.into_iter().filter_map(|key| Some(KeyResult::error(Some(key), objections.get(&key)?.clone()))).collect())
 }
 
+/// The body of an import.
+pub(crate) struct ParsedImport {
+    items: Vec<Item>,
+    /// The keyholder that the items are encrypted for.
+    recipient: Option<Recipient>,
+    protection: Protection,
+    to_check: Vec<PublicKey>,
+}
+
 /// Slow: deriving each public key takes 100 us.
-pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<(Vec<Item>, Protection, Vec<PublicKey>), ApiError> {
-    let ImportKeys { keys, slashing_protection, accept, check } = secrets::parse(body, SHAPE)?;
+pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, ApiError> {
+    let ImportKeys { keys, encrypted, slashing_protection, accept, check } = secrets::parse(body, SHAPE)?;
+    if encrypted.is_some() && !(keys.is_empty() && check.is_empty()) {
+        return Err(ApiError::BadRequest("encrypted: beside it, \"keys\" and \"check\" must be empty".to_owned()));
+    }
     if !keys.is_empty() && !check.is_empty() {
         let why = "check: nothing is imported in a call that asks, so \"keys\" must be empty";
         return Err(ApiError::BadRequest(why.to_owned()));
     }
     let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?;
     let item = |PlainKey::<SecretText> { secret }| match secret.expose().parse::<SecretKey>() {
-        Ok(secret) => Item::Secret(secret.public_key(), secret),
+        Ok(secret) => Item::Secret(secret.public_key(), secret.into()),
         Err(why) => Item::Unreadable(None, why.to_string()),
     };
-    Ok((keys.into_iter().map(item).collect(), protection, check))
+    let encrypted_item = |EncryptedKey { pubkey, parcel }| match parcel.parse() {
+        Ok(parcel) => Item::Secret(pubkey, ImportSecret::Encrypted(parcel)),
+        Err(why) => Item::Unreadable(Some(pubkey), why),
+    };
+    let (items, recipient) = match encrypted {
+        Some(encrypted) => (encrypted.keys.into_iter().map(encrypted_item).collect(), Some(encrypted.recipient)),
+        None => (keys.into_iter().map(item).collect(), None),
+    };
+    Ok(ParsedImport { items, recipient, protection, to_check: check })
 }

@@ -9,6 +9,7 @@ pub(crate) mod history_export;
 pub(crate) mod history_import;
 mod history_query;
 pub(crate) mod history_recorded;
+pub(crate) mod keyholder;
 pub(crate) mod keys;
 pub(crate) mod keys_idle;
 pub(crate) mod policy;

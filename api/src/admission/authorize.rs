@@ -27,7 +27,7 @@ pub(crate) enum Requirement {
     /// `admin.status`, for an endpoint that is polled: it has a rate of its own, and leaves the caller's alone.
     Overview,
     /// One of these operations, each from its own allowed addresses.
-    Either(Operation, Operation),
+    AnyOf(&'static [Operation]),
 }
 
 impl Requirement {
@@ -42,7 +42,7 @@ impl Requirement {
     /// The operation whose list of addresses applies, if one does.
     pub(crate) const fn operation(self) -> Option<Operation> {
         match self {
-            Self::Nothing | Self::Either(..) => None,
+            Self::Nothing | Self::AnyOf(_) => None,
             Self::Signing => Some(Operation::ListKeys),
             Self::Overview => Some(Operation::Admin(AdminVerb::Status)),
             Self::Operation(operation) | Self::WithoutQuorum(operation) => Some(operation),
@@ -118,8 +118,10 @@ pub(super) fn authorize_locally(
         Requirement::Operation(operation) | Requirement::WithoutQuorum(operation) => {
             authorizer.may(state, operation, None)
         }
-        Requirement::Either(one, other) => {
-            authorizer.may(state, one, None).or_else(|why| authorizer.may(state, other, None).map_err(|_| why))
+        Requirement::AnyOf(operations) => {
+            let decisions = operations.iter().map(|operation| authorizer.may(state, *operation, None));
+            let best = decisions.reduce(|first, next| first.or_else(|why| next.map_err(|_| why)));
+            best.unwrap_or_else(|| Err("the endpoint names no operation".to_owned()))
         }
         Requirement::Overview => authorizer.may(state, Operation::Admin(AdminVerb::Status), None),
         Requirement::Signing => authorizer.is_known(state),

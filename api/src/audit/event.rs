@@ -139,6 +139,8 @@ pub enum Operation {
     KeyFile,
     /// The keyholder refused something, or the node refused the keyholder.
     Keyholder,
+    /// Giving the keyholder a master key.
+    KeyholderUnlock,
     /// The count of records that a rate limit dropped from the audit.
     LeftOut,
 }
@@ -254,6 +256,7 @@ impl Operation {
             Self::TlsReload => "tls_reload",
             Self::KeyFile => "key_file",
             Self::Keyholder => "keyholder",
+            Self::KeyholderUnlock => "keyholder_unlock",
             Self::LeftOut => "left_out",
         }
     }

@@ -64,12 +64,18 @@ impl CallError {
             Self::Unreachable(_) => 1,
             Self::Status { status: StatusCode::MISDIRECTED_REQUEST, .. } => 2,
             Self::Status { message, .. } if message.ends_with(NO_CLUSTER) => 3,
-            Self::Status { .. } | Self::Answer { .. } | Self::Tls(_) => 4,
+            Self::Status { .. } | Self::Answer { .. } | Self::Tls(_) | Self::Crypto(_) => 4,
         }
     }
 }
 
 impl ClusterClient {
+    /// Whether another endpoint is worth a try after this error of the last call.
+    pub fn gives_way(&self, error: &CallError) -> bool {
+        let contact = *self.contact.lock().unwrap_or_else(PoisonError::into_inner);
+        error.may_pass() || matches!(error, CallError::Status { status, .. } if !contact.is_final(*status, false))
+    }
+
     /// A client for the first current endpoint that answers (or else the least stale one), with its answer. For calls
     /// that must all go to one node.
     pub async fn first_to_answer<T>(

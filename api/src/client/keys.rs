@@ -1,12 +1,14 @@
 //! The operator's calls about keys, below `/admin/v1/keys`.
 
+use super::keyholder::post_parcels;
 use super::{Answer, CallError, ClusterClient, LONG_TIMEOUT, QUICK_TIMEOUT};
 use crate::wire::{
-    CreateDataKey, Data, DataKeys, DeleteKeys, Deletion, IdleReport, ImportKeys, KeyEntry, KeyStatus, NewDataKey,
-    PlainKey, RemoveDataKeys, RemovedDataKey, Rewrap, Rewrapped, path,
+    CreateDataKey, Data, DataKeys, DeleteKeys, Deletion, EncryptedKey, EncryptedKeys, IdleReport, ImportKeys, KeyEntry,
+    KeyStatus, NewDataKey, PlainKey, RemoveDataKeys, RemovedDataKey, Rewrap, Rewrapped, path,
 };
 use bytes::Bytes;
 use consigner_keys::SecretKey;
+use consigner_keys::keyholder::{Parcel, Recipient};
 use consigner_rules::PublicKey;
 use serde_json::json;
 use zeroize::Zeroizing;
@@ -37,21 +39,37 @@ pub async fn idle(client: &ClusterClient, idle_for: IdleFor) -> Result<IdleRepor
 /// Imports secrets with their `history` (EIP-3076, as text); one answer per secret, in order. A key that was deleted in
 /// the cluster needs its history since then, and one that ran on two signers is refused, unless `accept` names it.
 ///
-/// The secrets travel unencrypted inside mutual TLS: a password sent along with them would hide nothing. This works
-/// whether or not the key manager API is served.
+/// With a `recipient`, only that keyholder can read the secrets. Without, they travel unencrypted inside mutual TLS: a
+/// password sent along with them would hide nothing. This works whether or not the key manager API is served.
 ///
 /// After an error it is unknown which keys were imported; the call may be repeated.
 pub async fn import(
     client: &ClusterClient,
     secrets: &[&SecretKey],
+    recipient: Option<&Recipient>,
     history: Option<&str>,
     accept: &[PublicKey],
 ) -> Result<Vec<KeyStatus>, CallError> {
-    let answer =
-        client.post_json(path::KEYS_IMPORT, import_body(secrets, history, accept), LONG_TIMEOUT).await?.ok()?;
+    let answer = match recipient {
+        Some(recipient) => {
+            let request =
+                ImportKeys { encrypted: Some(encrypt(secrets, recipient)?), ..import_request(history, accept) };
+            post_parcels(client, path::KEYS_IMPORT, json!(request).to_string().into()).await?
+        }
+        None => client.post_json(path::KEYS_IMPORT, import_body(secrets, history, accept), LONG_TIMEOUT).await?.ok()?,
+    };
     let report: Data<KeyStatus> = answer.json()?;
     complete(&answer, &report.data, secrets.len())?;
     Ok(report.data)
+}
+
+fn encrypt(secrets: &[&SecretKey], recipient: &Recipient) -> Result<EncryptedKeys, CallError> {
+    let encrypt = |secret: &&SecretKey| {
+        let pubkey = secret.public_key();
+        let parcel = Parcel::of_secret(&pubkey, secret, recipient).map_err(|why| CallError::Crypto(why.to_string()))?;
+        Ok(EncryptedKey { pubkey, parcel: parcel.into() })
+    };
+    Ok(EncryptedKeys { recipient: *recipient, keys: secrets.iter().map(encrypt).collect::<Result<_, CallError>>()? })
 }
 
 /// The keys that an import with this history would refuse, with the reasons. Changes nothing.
@@ -80,6 +98,7 @@ const SECRET_BYTES: usize = 96;
 fn import_request<'a>(history: Option<&str>, accept: &[PublicKey]) -> ImportKeys<&'a str> {
     ImportKeys {
         keys: Vec::new(),
+        encrypted: None,
         slashing_protection: history.map(str::to_owned),
         accept: accept.iter().copied().collect(),
         check: Vec::new(),

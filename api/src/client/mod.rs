@@ -3,6 +3,7 @@
 pub mod admin;
 pub mod archive;
 mod failover;
+pub mod keyholder;
 pub mod keys;
 pub mod members;
 pub mod records;
@@ -57,6 +58,9 @@ pub enum CallError {
     /// Certificates cannot be used.
     #[error("cannot use the client certificate")]
     Tls(#[from] TlsError),
+    /// This machine cannot make a nonce, or encrypt a secret.
+    #[error("{0}")]
+    Crypto(String),
     /// No endpoint is known.
     #[error("no endpoint given")]
     NoEndpoint,
@@ -91,7 +95,7 @@ impl CallError {
             Self::Status { status, .. } => {
                 matches!(*status, StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_MANY_REQUESTS)
             }
-            Self::Tls(_) | Self::NoEndpoint | Self::Answer { .. } => false,
+            Self::Tls(_) | Self::Crypto(_) | Self::NoEndpoint | Self::Answer { .. } => false,
         }
     }
 }
@@ -111,6 +115,18 @@ impl ClusterClient {
     pub fn only(&self, endpoint: &str) -> Self {
         let endpoints = vec![endpoint.trim_end_matches('/').to_owned()];
         Self { http: self.http.clone(), endpoints, instance: Arc::default(), contact: Arc::default() }
+    }
+
+    /// [`Self::only`] for a node of the same cluster: another cluster answers 421.
+    pub fn at(&self, endpoint: &str) -> Self {
+        Self { instance: Arc::clone(&self.instance), ..self.only(endpoint) }
+    }
+
+    /// Closes the idle connections, so that a load balancer chooses anew.
+    pub fn reconnect(&self) {
+        for endpoint in &self.endpoints {
+            let _next_call_reports_it = self.http.forget_idle(endpoint);
+        }
     }
 
     /// The same client, following redirects to the leader or not (default: not).

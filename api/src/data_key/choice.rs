@@ -9,6 +9,9 @@ use std::collections::BTreeMap;
 /// The [`consigner_raft::SealerHealth::error`] of a member whose first attempt is still running.
 pub(super) const BEING_OPENED: &str = "being opened";
 
+/// How [`consigner_keys::Keyholder::trouble`] begins.
+const NO_KEYHOLDER: &str = "no keyholder";
+
 /// A data key of the cluster.
 #[derive(Debug, Clone)]
 pub(super) struct DataKeyUsage {
@@ -158,6 +161,9 @@ fn obstacle(member: &Result<Description, String>, held: &DataKeyUsage) -> Option
     };
     if *open {
         error.clone().map(Obstacle::Lapsed)
+    } else if let Some(why) = error.as_ref().filter(|why| why.starts_with(NO_KEYHOLDER)) {
+        // It signs nothing, like a member that is down.
+        Some(Obstacle::Unknown(why.clone()))
     } else {
         Some(error.clone().map_or(Obstacle::Opening, Obstacle::Closed))
     }

@@ -149,7 +149,7 @@ async fn decrypt(app: &App, (text, password): Locked) -> Item {
             if reading != SecretVariant::Plain {
                 tracing::warn!(validator = name.map(tracing::field::display), "a keystore opens with {reading}");
             }
-            let derived = compute(move || Item::Secret(secret.public_key(), secret)).await;
+            let derived = compute(move || Item::Secret(secret.public_key(), secret.into())).await;
             derived.unwrap_or_else(|error| Item::Unreadable(name, error.to_string()))
         }
         Err(why) if name.is_none() => {

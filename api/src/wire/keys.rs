@@ -1,5 +1,7 @@
 //! Messages below `/admin/v1/keys`.
 
+use super::keyholder::ParcelText;
+use consigner_keys::keyholder::Recipient;
 use consigner_rules::{Epoch, PublicKey};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -23,6 +25,9 @@ pub struct KeyEntry {
 pub struct ImportKeys<S> {
     /// Answered in this order.
     pub keys: Vec<PlainKey<S>>,
+    /// In place of `keys`: secrets that only the node's keyholder can read.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub encrypted: Option<EncryptedKeys>,
     /// What they have signed: an EIP-3076 interchange, as text.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub slashing_protection: Option<String>,
@@ -40,6 +45,26 @@ pub struct ImportKeys<S> {
 pub struct PlainKey<S> {
     /// Hexadecimal.
     pub secret: S,
+}
+
+/// Secrets for one keyholder.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EncryptedKeys {
+    /// The keyholder; a node with another one, or none, answers 421 and changes nothing.
+    pub recipient: Recipient,
+    /// Answered in this order.
+    pub keys: Vec<EncryptedKey>,
+}
+
+/// One key of [`EncryptedKeys`].
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct EncryptedKey {
+    /// The validator.
+    pub pubkey: PublicKey,
+    /// Its secret.
+    pub parcel: ParcelText,
 }
 
 /// What happened to one key of an import or a deletion.

@@ -6,6 +6,7 @@
 mod archive;
 mod cluster;
 mod history;
+mod keyholder;
 mod keys;
 mod overview;
 pub mod path;
@@ -14,6 +15,7 @@ mod policy;
 pub use archive::*;
 pub use cluster::*;
 pub use history::*;
+pub use keyholder::*;
 pub use keys::*;
 pub use overview::*;
 pub use policy::*;

@@ -60,6 +60,10 @@ pub const KEYS_REWRAP: &str = "/admin/v1/keys/rewrap";
 pub const DATA_KEYS: &str = "/admin/v1/keys/data-keys";
 /// `POST` `RemoveDataKeys`: a list of `RemovedDataKey`.
 pub const DATA_KEYS_REMOVE: &str = "/admin/v1/keys/data-keys/remove";
+/// `GET` with `?nonce=`: `KeyholderReport`.
+pub const KEYHOLDER: &str = "/admin/v1/keyholder";
+/// `POST` `Unlock`: `KeyholderStatus`.
+pub const KEYHOLDER_UNLOCK: &str = "/admin/v1/keyholder/unlock";
 /// `GET`: `CurrentPolicy`.
 pub const POLICY: &str = "/admin/v1/policy";
 /// `POST` `CheckPolicy`: `PolicyChecked`.

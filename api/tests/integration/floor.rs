@@ -96,7 +96,8 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
     // As the watched sources of a node do.
     let origin = ImportOrigin { audit: &node.app.audit, actor: &Actor::node(), reason: "from a source" };
     let cluster = &node.app.cluster;
-    let offered = vec![ImportCandidate { public_key: keys[2].public_key(), secret: interop_secret(2), history: None }];
+    let offered =
+        vec![ImportCandidate { public_key: keys[2].public_key(), secret: interop_secret(2).into(), history: None }];
     let never_deleted = Deletions::default();
     let results =
         import_keys(cluster, &node.app.key_loader, &floor, &never_deleted, Some(&origin), offered).await.unwrap();

@@ -2,8 +2,9 @@
 
 mod image;
 mod run;
+mod unlock;
 
-use crate::exit::CommandResult;
+use crate::exit::{CommandResult, blocking};
 use clap::{Args, Subcommand};
 
 /// `consigner keyholder`.
@@ -16,6 +17,7 @@ pub struct KeyholderArgs {
 
 const EXAMPLES: &str = "Examples:
   consigner keyholder run --listen keyholder.sock --watermarks watermarks
+  consigner keyholder unlock --profile mainnet --key-file sealing.key --pcr0 \"$PCR0\"
 
 A node uses a keyholder if keys.keyholder.address is set; see docs/KEYHOLDER.md.";
 
@@ -26,6 +28,9 @@ enum KeyholderCommand {
     Run(run::RunArgs),
     /// Make the image of an enclave, and print its measurements
     Image(image::ImageArgs),
+    /// Give the key file to the keyholder of each node, encrypted so that no node sees it
+    #[command(after_help = unlock::EXAMPLES)]
+    Unlock(unlock::UnlockArgs),
 }
 
 /// Runs the command.
@@ -33,5 +38,6 @@ pub fn main(args: KeyholderArgs) -> CommandResult {
     match args.command {
         KeyholderCommand::Run(args) => run::main(&args),
         KeyholderCommand::Image(args) => image::main(&args),
+        KeyholderCommand::Unlock(args) => blocking(unlock::main(args)),
     }
 }

@@ -33,7 +33,7 @@ const EXAMPLES: &str = "Examples:
 #[derive(Debug, Subcommand)]
 enum KeysCommand {
     /// Generate validator keys as keystores with deposit data; --import also imports them
-    Generate(generate::GenerateArgs),
+    Generate(Box<generate::GenerateArgs>),
     /// Import keys from keystores, Web3Signer configuration, AWS, Azure, GCP or Vault
     Import(Box<import::ImportArgs>),
     /// List the cluster's keys and the nodes that have unsealed them, or the keys that have not attested lately
@@ -61,7 +61,7 @@ pub(crate) fn harden() {
 /// Runs the command.
 pub async fn main(args: KeysArgs) -> CommandResult {
     match args.command {
-        KeysCommand::Generate(args) => generate::main(args).await,
+        KeysCommand::Generate(args) => generate::main(*args).await,
         KeysCommand::Import(args) => import::main(*args).await,
         KeysCommand::List(args) => list::main(&args).await,
         KeysCommand::Delete(args) => delete::main(&args).await,

@@ -237,7 +237,7 @@ impl Keyholder {
     }
 
     /// Asks for [`Self::status`] now.
-    pub(crate) async fn refresh_status(&self) {
+    pub async fn refresh_status(&self) {
         if let Ok(Answer::Status(mut status)) = self.ask(Request::Status).await {
             status.refusals.drain(..).for_each(|(refusal, times)| self.report(&refusal, times));
             if let Ok(connection) = &mut *self.lock() {

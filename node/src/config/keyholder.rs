@@ -61,6 +61,13 @@ impl Measurements {
         }
     }
 
+    /// These, with `other`'s for what they leave out.
+    #[must_use]
+    pub fn or(self, other: Self) -> Self {
+        let pcr0 = if self.pcr0.is_empty() { other.pcr0 } else { self.pcr0 };
+        Self { pcr0, pcr8: self.pcr8.or(other.pcr8), root_ca: self.root_ca.or(other.root_ca) }
+    }
+
     /// Reads the root's file.
     pub fn expected(&self) -> Result<Expected> {
         let read = |file: &Path| -> Result<Vec<u8>> {

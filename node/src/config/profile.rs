@@ -1,22 +1,27 @@
 //! Which cluster a command talks to, and with which certificate: flags, then the environment, then a profile file.
 
 use super::error::{Origin, Problem};
+use super::keyholder::Measurements;
 use super::tree::{FILE_BYTES_MAX, Tree, Value};
 use consigner_api::wire::InitMember;
+use consigner_keyholder::attestation::Pcr;
 use consigner_rules::nearest::nearest;
 use std::path::{Path, PathBuf};
 
 /// The variables of the operator's commands. A node ignores them.
-pub const VARIABLES: [&str; 5] = [ENDPOINT, CA, CERT, KEY, PROFILE];
+pub const VARIABLES: [&str; 8] = [ENDPOINT, CA, CERT, KEY, PROFILE, PCR0, PCR8, ROOT_CA];
 
 const ENDPOINT: &str = "CONSIGNER_ENDPOINT";
 const CA: &str = "CONSIGNER_CA";
 const CERT: &str = "CONSIGNER_CERT";
 const KEY: &str = "CONSIGNER_KEY";
 const PROFILE: &str = "CONSIGNER_PROFILE";
+const PCR0: &str = "CONSIGNER_PCR0";
+const PCR8: &str = "CONSIGNER_PCR8";
+const ROOT_CA: &str = "CONSIGNER_ROOT_CA";
 
 /// The keys of a profile file.
-const KEYS: [&str; 5] = ["endpoint", "ca", "cert", "key", "members"];
+const KEYS: [&str; 8] = ["endpoint", "ca", "cert", "key", "members", "pcr0", "pcr8", "root-ca"];
 
 /// The profile that is read when none is named, in the user's configuration directory.
 const DEFAULT_FILE: &str = "profile.yaml";
@@ -37,6 +42,8 @@ pub struct Profile {
     pub key: Option<PathBuf>,
     /// The nodes that `cluster init` makes a cluster of.
     pub members: Vec<InitMember>,
+    /// The enclaves that may be given secrets.
+    pub enclave: Measurements,
 }
 
 impl Profile {
@@ -59,9 +66,9 @@ impl Profile {
             None => directory(env).map(|dir| dir.join(DEFAULT_FILE)).filter(|file| use_default && file.exists()),
         };
         let Some(file) = file else { return Ok(self) };
-        let Self { endpoints, ca, cert, key, members } = Self::read(&file, env)?;
+        let Self { endpoints, ca, cert, key, members, enclave } = Self::read(&file, env)?;
         let endpoints = if self.endpoints.is_empty() { endpoints } else { self.endpoints };
-        Ok(Self { endpoints, ca: self.ca.or(ca), cert: self.cert.or(cert), key: self.key.or(key), members })
+        Ok(Self { endpoints, ca: self.ca.or(ca), cert: self.cert.or(cert), key: self.key.or(key), members, enclave })
     }
 
     /// The keys that every command needs and that have no value.
@@ -115,6 +122,15 @@ impl Profile {
                 self.members = members(value)?;
                 return Ok(());
             }
+            "pcr0" => {
+                self.enclave.pcr0 = pcrs(&joined(value).ok_or("must be a measurement or a list of them")?)?;
+                return Ok(());
+            }
+            "pcr8" => {
+                self.enclave.pcr8 = Some(Measurements::parse_pcr(&joined(value).ok_or("must be a measurement")?)?);
+                return Ok(());
+            }
+            "root-ca" => &mut self.enclave.root_ca,
             "ca" => &mut self.ca,
             "cert" => &mut self.cert,
             "key" => &mut self.key,
@@ -130,6 +146,21 @@ impl Profile {
         };
         Ok(())
     }
+}
+
+/// The enclaves that the environment names.
+pub fn enclave_in(env: Environment<'_>) -> Result<Measurements, Problem> {
+    let wrong = |name: &'static str| move |what| Problem::new(Origin::Variable(name.to_owned()), "", what);
+    Ok(Measurements {
+        pcr0: variable(env, PCR0).map(|text| pcrs(&text)).transpose().map_err(wrong(PCR0))?.unwrap_or_default(),
+        pcr8: variable(env, PCR8).map(|text| Measurements::parse_pcr(&text)).transpose().map_err(wrong(PCR8))?,
+        root_ca: variable(env, ROOT_CA).map(|text| path(&text, env)).transpose().map_err(wrong(ROOT_CA))?,
+    })
+}
+
+/// An empty list is refused: it would silently accept a node without an enclave.
+fn pcrs(text: &str) -> Result<Vec<Pcr>, String> {
+    text.split(',').map(Measurements::parse_pcr).collect()
 }
 
 /// An empty variable counts as unset. Environment files of containers keep quotes and carriage returns.

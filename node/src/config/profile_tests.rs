@@ -31,7 +31,7 @@ fn flags_beat_the_environment_which_beats_the_profile() {
         ca: Some(home.join(".config/consigner/ca.pem")),
         cert: Some(home.join("cert.pem")),
         key: Some("/etc/key.pem".into()),
-        members: Vec::new(),
+        ..Profile::default()
     };
     assert_eq!(completed(home, Profile::default(), None, &[(CA, "")]), Ok(of_file.clone()));
     let flags = Profile { cert: Some("flag.pem".into()), ..Profile::default() };
@@ -63,7 +63,7 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
     for (text, said) in [
         (
             "ca: a\nendpoints: a:1",
-            "profile.yaml:2: endpoints: unknown key; a profile has endpoint, ca, cert, key, members; did you mean endpoint?",
+            "profile.yaml:2: endpoints: unknown key; a profile has endpoint, ca, cert, key, members, pcr0, pcr8, root-ca; did you mean endpoint?",
         ),
         ("endpoint: http://a:1", "profile.yaml:1: endpoint: http://a:1: nodes speak TLS only; write https://a:1"),
         ("ca: [a, b]", "profile.yaml:1: ca: must be the path of one PEM file"),

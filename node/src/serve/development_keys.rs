@@ -89,7 +89,11 @@ async fn derive(config: ImportConfig) -> Result<Vec<ImportCandidate>> {
         if let Some(path) = &config.raw_keys_file {
             secrets.extend(raw_secrets(path, config.loose)?);
         }
-        let candidate = |secret: SecretKey| ImportCandidate { public_key: secret.public_key(), secret, history: None };
+        let candidate = |secret: SecretKey| ImportCandidate {
+            public_key: secret.public_key(),
+            secret: secret.into(),
+            history: None,
+        };
         Ok(secrets.into_iter().map(candidate).collect())
     });
     candidates.await.context("the computation of public keys was interrupted")?

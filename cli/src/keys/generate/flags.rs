@@ -2,6 +2,7 @@
 
 use super::passphrase::{Passphrase, ReadAs};
 use crate::access::AccessArgs;
+use crate::enclave::EnclaveArgs;
 use crate::output;
 use clap::{Args, ValueEnum};
 use consigner_base::bail;
@@ -89,6 +90,8 @@ pub(in crate::keys) struct GenerateArgs {
     pub(super) import: bool,
     #[command(flatten)]
     pub(super) access: AccessArgs,
+    #[command(flatten)]
+    pub(super) enclave: EnclaveArgs,
 }
 
 /// A key derivation.

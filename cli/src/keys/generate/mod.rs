@@ -10,11 +10,11 @@ mod passphrase;
 mod words;
 
 use super::harden;
-use super::import::{BATCH, send_secrets};
-use crate::exit::{CommandResult, Exit, usage};
+use super::import::{BATCH, Importer, SendError};
+use crate::enclave::Encryption;
+use crate::exit::{CommandResult, Exit, failed, usage};
 use crate::output;
 use crate::progress::Progress;
-use consigner_api::client::ClusterClient;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::time::now_secs;
 use consigner_keys::generate::{
@@ -50,17 +50,20 @@ struct GenerateReport {
     deposit_data: PathBuf,
     #[serde(skip_serializing_if = "Option::is_none")]
     mnemonic_file: Option<PathBuf>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    encryption: Option<Encryption>,
 }
 
 pub(super) async fn main(args: GenerateArgs) -> CommandResult {
     harden();
     let plan = args.plan().map_err(usage)?;
     // Checked first, so that a typo in the access flags does not leave keys generated but not imported.
-    let client = args.import.then(|| args.access.admin()).transpose()?;
+    let importer = if args.import { Some(importer(&args).await?) } else { None };
     let (keys, mut report, shown) = make(&args, &plan).await?;
     let mut exit = Exit::Done;
-    if let Some(client) = client {
-        exit = import(&client, &keys, &mut report.data, &args.out).await;
+    if let Some(importer) = importer {
+        exit = import(&importer, &keys, &mut report.data, &args.out).await;
+        report.encryption = importer.encryption();
     }
     if args.access.json {
         print_json(&report, shown.as_ref());
@@ -70,12 +73,21 @@ pub(super) async fn main(args: GenerateArgs) -> CommandResult {
     Ok(exit)
 }
 
+/// A cluster that is only unavailable does not keep keys from being made.
+async fn importer(args: &GenerateArgs) -> CommandResult<Importer> {
+    let mut importer = Importer::new(&args.access.admin()?, args.enclave.trust(&args.access)?);
+    match importer.survey().await {
+        Err(why @ SendError::Refused { .. }) => Err(failed(format!("nothing was generated or sent: {why}"))),
+        Ok(()) | Err(SendError::Call(_) | SendError::Down(_)) => Ok(importer),
+    }
+}
+
 /// Imports the new keys. The files stay, so that a failed import can be repeated.
-async fn import(client: &ClusterClient, keys: &[Arc<ValidatorKeys>], lines: &mut [GeneratedKey], out: &Path) -> Exit {
+async fn import(importer: &Importer, keys: &[Arc<ValidatorKeys>], lines: &mut [GeneratedKey], out: &Path) -> Exit {
     let mut exit = Exit::Done;
     for (keys, lines) in keys.chunks(BATCH).zip(lines.chunks_mut(BATCH)) {
         let secrets: Vec<_> = keys.iter().map(|keys| keys.signing_key()).collect();
-        let why = match send_secrets(client, &secrets, None, &[]).await {
+        let why = match importer.send(&secrets, None, &[]).await {
             Ok(statuses) => {
                 for (line, done) in lines.iter_mut().zip(&statuses) {
                     line.status = Some(done.status.clone());
@@ -130,7 +142,7 @@ async fn make(args: &GenerateArgs, plan: &Plan) -> Result<Made> {
     let data = write_keystores(&keys, plan, &args.out, time).await?;
     let deposit_data = args.out.join(deposit_data_file_name(time));
     write_private(&deposit_data, deposit_data_json(&deposits).as_bytes())?;
-    Ok((keys, GenerateReport { data, deposit_data, mnemonic_file: mnemonic.file }, mnemonic.shown))
+    Ok((keys, GenerateReport { data, deposit_data, mnemonic_file: mnemonic.file, encryption: None }, mnemonic.shown))
 }
 
 /// Creates a directory that only its owner can access, and syncs its name to disk.
@@ -175,6 +187,7 @@ impl GenerateReport {
         };
         output::print_table(&["INDEX", "VALIDATOR", "IMPORT", "KEYSTORE"], self.data.iter().map(row));
         output::line(&format!("{}: deposit data of {} validators", self.deposit_data.display(), self.data.len()));
+        self.encryption.into_iter().for_each(Encryption::print);
         if let Some(file) = &self.mnemonic_file {
             output::line(&format!("{}: the mnemonic; move it to a safe place", file.display()));
         }

@@ -3,8 +3,8 @@
 //! A batch that gets no answer is sent again, which is harmless. Once one has failed for good, no more are sent.
 
 use super::history::History;
+use super::importer::{Importer, SendError};
 use super::report::KeyOutcome;
-use consigner_api::client::{CallError, ClusterClient, RETRY_TIMEOUT, keys, retry};
 use consigner_api::wire::KeyStatus;
 use consigner_base::error::one_line;
 use consigner_keys::SecretKey;
@@ -24,7 +24,7 @@ pub(in crate::keys) struct OpenedKey {
 
 /// Sends batches until the channel closes. Sets `stopped` to the first failure, and reports the rest as not sent.
 pub(super) async fn send_all(
-    client: &ClusterClient,
+    importer: &Importer,
     history: Option<&History>,
     accept: &[PublicKey],
     mut batches: mpsc::Receiver<Vec<OpenedKey>>,
@@ -35,7 +35,7 @@ pub(super) async fn send_all(
         let sent = match stopped.get() {
             Some(why) => Err(why),
             None => {
-                send(client, history, accept, &batch).await.map_err(|error| stopped.get_or_init(|| one_line(&error)))
+                send(importer, history, accept, &batch).await.map_err(|error| stopped.get_or_init(|| one_line(&error)))
             }
         };
         match sent {
@@ -49,27 +49,16 @@ pub(super) async fn send_all(
 }
 
 async fn send(
-    client: &ClusterClient,
+    importer: &Importer,
     history: Option<&History>,
     accept: &[PublicKey],
     batch: &[OpenedKey],
-) -> Result<Vec<KeyStatus>, CallError> {
+) -> Result<Vec<KeyStatus>, SendError> {
     let secrets: Vec<&SecretKey> = batch.iter().map(|ready| &ready.secret).collect();
     let text = history.map(|history| history.of(batch.iter().map(|ready| &ready.public_key)));
     let is_in_batch = |key: &&PublicKey| batch.iter().any(|ready| ready.public_key == **key);
     let accept: Vec<PublicKey> = accept.iter().filter(is_in_batch).copied().collect();
-    send_secrets(client, &secrets, text.as_deref(), &accept).await
-}
-
-/// Sends one batch, retrying through elections and restarts. Returns one answer per secret, in order.
-pub(in crate::keys) async fn send_secrets(
-    client: &ClusterClient,
-    secrets: &[&SecretKey],
-    history: Option<&str>,
-    accept: &[PublicKey],
-) -> Result<Vec<KeyStatus>, CallError> {
-    let import = || keys::import(client, secrets, history, accept);
-    retry(RETRY_TIMEOUT, CallError::may_pass, import).await
+    importer.send(&secrets, text.as_deref(), &accept).await
 }
 
 fn outcome(ready: OpenedKey, done: KeyStatus) -> KeyOutcome {

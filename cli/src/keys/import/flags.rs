@@ -1,6 +1,7 @@
 //! The flags of `consigner keys import`, and the sources that they name.
 
 use crate::access::AccessArgs;
+use crate::enclave::EnclaveArgs;
 use clap::Args;
 use consigner_keys::DecryptPool;
 use consigner_keys::remote::{AwsConfig, AzureAuthMode, AzureVault, ClientSecret, GcpProject, VaultAuth, VaultConfig};
@@ -26,6 +27,8 @@ pub(in crate::keys) struct ImportArgs {
     /// Import these keys (comma-separated) although they were deleted here or ran on two signers; nobody else has them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,
+    #[command(flatten)]
+    pub(super) enclave: EnclaveArgs,
     #[command(flatten)]
     pub(super) source: SourceArgs,
 }

@@ -1,8 +1,9 @@
 //! The signing history of imported keys, split into a part for each batch.
 
+use super::importer::Importer;
 use crate::exit::CommandResult;
 use crate::history::read_histories;
-use consigner_api::client::{ClusterClient, admin};
+use consigner_api::client::admin;
 use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_rules::interchange::Interchange;
@@ -61,12 +62,13 @@ impl History {
     }
 
     /// Merges the records of keys that are not sent, because the cluster already holds them or they failed to decrypt.
-    pub(super) async fn merge_for(&self, keys: &BTreeSet<PublicKey>, client: &ClusterClient) -> Result<()> {
+    pub(super) async fn merge_for(&self, keys: &BTreeSet<PublicKey>, importer: &Importer) -> Result<()> {
         let keys: Vec<&PublicKey> = keys.iter().filter(|key| self.knows(key)).collect();
         if keys.is_empty() {
             return Ok(());
         }
-        let report = admin::import(client, self.of(keys).into(), false).await?;
+        let text = self.of(keys);
+        let report = importer.once(async |node, _| admin::import(node, text.clone().into(), false).await).await?;
         if let Some(line) = report.data.iter().find(|line| line.status == "error") {
             bail!("the history of {} was not merged: {}", line.pubkey, line.message);
         }

@@ -9,16 +9,17 @@
 mod batch;
 mod flags;
 mod history;
+mod importer;
 mod report;
 
 use super::harden;
 use crate::exit::{CommandResult, failed, usage};
 use crate::output;
 use crate::progress::{Progress, human};
-pub(super) use batch::{BATCH, OpenedKey, send_secrets};
+pub(super) use batch::{BATCH, OpenedKey};
 use consigner_api::client::{CallError, ClusterClient, keys};
 use consigner_api::wire::KeyEntry;
-use consigner_base::error::one_line;
+use consigner_base::error::{Context as _, one_line};
 use consigner_keys::source::{Loaded, Loading, LoosePermissions, Outcome, Progress as Reached, fetcher};
 use consigner_node::config::SourceConfig;
 use consigner_node::source;
@@ -28,6 +29,7 @@ pub(super) use flags::ImportArgs;
 pub(super) use flags::SourceArgs;
 use history::History;
 use http::StatusCode;
+pub(super) use importer::{Importer, SendError};
 use report::{ImportReport, KeyOutcome};
 use std::collections::BTreeSet;
 use std::sync::OnceLock;
@@ -62,8 +64,10 @@ async fn import(
     history: Option<&History>,
     client: &ClusterClient,
 ) -> CommandResult<ImportReport> {
+    let mut importer = Importer::new(client, args.enclave.trust(&args.access)?);
     let known: BTreeSet<PublicKey> =
         keys::list(client).await?.into_iter().map(|KeyEntry { pubkey, .. }| pubkey).collect();
+    importer.survey().await.context("nothing was sent")?;
     let gathered = source::gather(config, LoosePermissions::Warn).await;
     let candidates = &gathered.candidates;
     // Fail before minutes of decryption. Other errors are ignored: older nodes do not know this check.
@@ -81,9 +85,9 @@ async fn import(
     let mut merged = BTreeSet::new();
     if let Some(history) = history {
         // An import without keys detects a history of another chain.
-        send_secrets(client, &[], Some(&history.of([])), &[]).await?;
+        importer.send(&[], Some(&history.of([])), &[]).await?;
         merged.extend(candidates.iter().filter_map(|candidate| candidate.public_key).filter(|key| known.contains(key)));
-        history.merge_for(&merged, client).await?;
+        history.merge_for(&merged, &importer).await?;
     }
     let loading = Loading::new(gathered.candidates, args.source.pool(), Some(fetcher()), move |key: &PublicKey| {
         known.contains(key)
@@ -93,29 +97,30 @@ async fn import(
     let stopped = OnceLock::new();
     let (mut outcomes, sent) = futures::join!(
         decrypt_all(loading, &doubted, sender, &stopped),
-        batch::send_all(client, history, &args.accept, batches, &stopped)
+        batch::send_all(&importer, history, &args.accept, batches, &stopped)
     );
     let unsent = outcomes.iter().filter_map(|outcome| outcome.pubkey).filter(|key| !merged.contains(key)).collect();
     outcomes.extend(sent);
     if let Some(history) = history {
-        merge_unsent(client, history, &unsent, &mut outcomes).await;
+        merge_unsent(&importer, history, &unsent, &mut outcomes).await;
     }
     for key in args.accept.iter().filter(|key| outcomes.iter().all(|outcome| outcome.pubkey.as_ref() != Some(key))) {
         output::complain(&format!("warning: --accept names {key}, which no source has"));
     }
     outcomes.into_iter().for_each(|outcome| report.add(outcome, args.access.json));
+    report.encryption = importer.encryption();
     report.stopped = stopped.into_inner();
     Ok(report)
 }
 
 /// Merges the histories of keys that were not sent, so that a later import without the file is safe.
 async fn merge_unsent(
-    client: &ClusterClient,
+    importer: &Importer,
     history: &History,
     unsent: &BTreeSet<PublicKey>,
     outcomes: &mut [KeyOutcome],
 ) {
-    let Err(why) = history.merge_for(unsent, client).await else { return };
+    let Err(why) = history.merge_for(unsent, importer).await else { return };
     let is_unmerged = |key: PublicKey| unsent.contains(&key) && history.knows(&key);
     for outcome in outcomes.iter_mut().filter(|outcome| outcome.pubkey.is_some_and(is_unmerged)) {
         outcome.append(&format!("what it has signed was not merged, give the file again: {why}"));

@@ -1,5 +1,6 @@
 //! The result of `consigner keys import`: a line for each key, totals, and the exit code.
 
+use crate::enclave::Encryption;
 use crate::exit::Exit;
 use crate::output;
 use consigner_rules::PublicKey;
@@ -27,6 +28,8 @@ pub(in crate::keys) struct ImportReport {
     error: usize,
     /// Why the import was aborted, if it was.
     pub(super) stopped: Option<String>,
+    /// The weakest way in which a secret was sent, if any was.
+    pub(super) encryption: Option<Encryption>,
     /// Errors that are about a whole source, not about a key.
     #[serde(skip)]
     pub(super) sources_failed: usize,
@@ -72,6 +75,7 @@ impl ImportReport {
     }
 
     pub(in crate::keys) fn print_totals(&self) {
+        self.encryption.into_iter().for_each(Encryption::print);
         output::line(&format!("{} imported, {} duplicate, {} error", self.imported, self.duplicate, self.error));
         if let Some(why) = &self.stopped {
             output::complain(&format!("broken off: {why}; repeat the command to continue"));

@@ -1,6 +1,7 @@
 //! Moves keys batch by batch, and reports what happened to each.
 
 use super::signers::{Signers, Verdict};
+use crate::enclave::Encryption;
 use crate::exit::Exit;
 use crate::history::validators;
 use crate::keys::import::BATCH;
@@ -37,6 +38,9 @@ pub(super) struct MoveReport {
     pub(super) data: Vec<MoveOutcome>,
     pub(super) dry_run: bool,
     pub(super) warnings: Vec<String>,
+    /// The weakest way in which a secret was sent, if any was.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(super) encryption: Option<Encryption>,
     /// Print one JSON report at the end instead of a line for each key.
     #[serde(skip)]
     pub(super) json: bool,
@@ -101,6 +105,7 @@ impl MoveReport {
         if self.json {
             output::json(self);
         } else {
+            self.encryption.into_iter().for_each(Encryption::print);
             let longest = self.data.iter().filter_map(|line| line.seconds_without_signer).reduce(f64::max);
             let longest =
                 longest.map(|seconds| format!("; the longest {seconds} s without a signer")).unwrap_or_default();

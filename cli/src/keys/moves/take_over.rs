@@ -5,10 +5,11 @@ use super::sides::{Sides, SidesArgs, signed_here};
 use super::signers::{Signers, Verdict};
 use super::transfer::{REFUSED, Transfer};
 use crate::confirm::confirmed;
+use crate::enclave::EnclaveArgs;
 use crate::exit::{CommandResult, usage};
 use crate::history::{doubts, validators};
 use crate::keys::harden;
-use crate::keys::import::{BATCH, OpenedKey, SourceArgs, open_next};
+use crate::keys::import::{BATCH, Importer, OpenedKey, SourceArgs, open_next};
 use crate::output;
 use crate::progress::Progress;
 use clap::Args;
@@ -54,6 +55,8 @@ pub(in crate::keys) struct TakeOverArgs {
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     accept: Vec<PublicKey>,
     #[command(flatten)]
+    enclave: EnclaveArgs,
+    #[command(flatten)]
     source: SourceArgs,
 }
 
@@ -63,6 +66,8 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     let config = args.source.config().map_err(usage)?;
     let SidesArgs { dry_run, yes, .. } = &args.sides;
     let Sides { database, found, client, cluster, signers } = args.sides.read(Way::Over).await?;
+    let mut importer = Importer::new(&client, args.enclave.trust(&args.sides.access)?);
+    importer.survey().await.context("nothing was changed")?;
     let signers = Arc::new(signers);
     let mut report = args.sides.report();
     doubts(&found, AGE_MAX).into_iter().for_each(|doubt| report.warn(doubt));
@@ -77,7 +82,8 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     ready.sort_by_key(|ready| signers.is_there(&ready.public_key));
     let keys: Vec<PublicKey> = ready.iter().map(|ready| ready.public_key).collect();
     report.warn_of_doubled(&signers, &keys);
-    let (root, refused) = refused(&client, &found, &keys, &args.accept).await.context("nothing was changed")?;
+    let (root, refused) =
+        refused(&client, &importer, &found, &keys, &args.accept).await.context("nothing was changed")?;
     ready.retain(|ready| !refused.contains_key(&ready.public_key));
     let keys: Vec<PublicKey> = ready.iter().map(|ready| ready.public_key).collect();
     for (key, why) in refused {
@@ -105,9 +111,11 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
             validators(&keys)
         );
         confirmed(*yes, &question)?;
-        let transfer = Transfer { database: &database, client: &client, cluster: &cluster, root, accept: &args.accept };
+        let transfer =
+            Transfer { database: &database, importer: &importer, cluster: &cluster, root, accept: &args.accept };
         let name = |ready: &OpenedKey| ready.public_key;
         move_all(&mut report, &ready, name, async |batch: &[OpenedKey]| transfer.batch(batch).await).await;
+        report.encryption = importer.encryption();
     }
     if report.data.is_empty() {
         output::complain(&format!("no key found in {}", args.source.places().join(", ")));
@@ -118,6 +126,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
 /// Returns the chain of both sides and the keys that the cluster would refuse, before any key is switched off.
 async fn refused(
     client: &ClusterClient,
+    importer: &Importer,
     found: &SignerRecords,
     keys: &[PublicKey],
     accept: &[PublicKey],
@@ -128,7 +137,9 @@ async fn refused(
         let ours = *signed_here(client, batch, found.genesis_validators_root).await?.genesis_validators_root();
         let theirs = found.validators.iter().filter(|validator| batch.contains(&validator.public_key));
         let history = Interchange::minimal(*root.get_or_insert(ours), theirs.filter_map(|one| one.history.clone()));
-        let objections = keys::objections(client, batch, Some(&history.to_json()), accept).await;
+        let history = history.to_json();
+        let objections =
+            importer.once(async |node, _| keys::objections(node, batch, Some(&history), accept).await).await;
         for KeyStatus { pubkey, message, .. } in objections? {
             let key = pubkey.and_then(|key| key.parse().ok()).context("the cluster refuses a key without naming it")?;
             refused.insert(key, message.unwrap_or_default());

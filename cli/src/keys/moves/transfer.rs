@@ -1,9 +1,9 @@
 //! Moves one batch of keys from Web3Signer's database into the cluster.
 
 use super::report::{ERROR, LEFT, MoveOutcome};
-use crate::keys::import::{OpenedKey, send_secrets};
+use crate::keys::import::{Importer, OpenedKey};
 use crate::output;
-use consigner_api::client::{ClusterClient, RETRY_PAUSE, RETRY_TIMEOUT, keys, retry};
+use consigner_api::client::{RETRY_PAUSE, RETRY_TIMEOUT, retry};
 use consigner_base::error::one_line;
 use consigner_keys::SecretKey;
 use consigner_rules::interchange::Interchange;
@@ -31,7 +31,7 @@ const DOUBLED: &str = "IT MAY SIGN IN BOTH PLACES: somebody has switched it on i
 /// The context for moving a batch.
 pub(super) struct Transfer<'a> {
     pub(super) database: &'a Web3SignerDb,
-    pub(super) client: &'a ClusterClient,
+    pub(super) importer: &'a Importer,
     /// The cluster's instance id.
     pub(super) cluster: &'a str,
     /// The genesis validators root of both sides.
@@ -75,7 +75,7 @@ impl Transfer<'_> {
     /// for the same chain.
     async fn cluster_is_ready(&self) -> Result<(), String> {
         let history = Interchange::new(self.root).to_json();
-        match tokio::time::timeout(RETRY_TIMEOUT, send_secrets(self.client, &[], Some(&history), &[])).await {
+        match tokio::time::timeout(RETRY_TIMEOUT, self.importer.send(&[], Some(&history), &[])).await {
             Ok(answer) => answer.map(drop).map_err(|error| one_line(&error)),
             Err(_) => Err(format!("an endpoint gave no answer within {} s; leave it out", RETRY_TIMEOUT.as_secs())),
         }
@@ -116,8 +116,7 @@ impl Transfer<'_> {
         let asked: Vec<&OpenedKey> =
             moving.iter().copied().filter(|ready| standing.contains(&ready.public_key)).collect();
         let secrets: Vec<&SecretKey> = asked.iter().map(|ready| &ready.secret).collect();
-        let call =
-            tokio::time::timeout(CALL_MAX, keys::import(self.client, &secrets, Some(history), self.accept)).await;
+        let call = tokio::time::timeout(CALL_MAX, self.importer.send_once(&secrets, Some(history), self.accept)).await;
         let answers = call.map_err(|_| "the cluster gave no answer".to_owned())?.map_err(|error| one_line(&error))?;
         let is_held = |status: &str| matches!(status, "imported" | "duplicate");
         let held = asked.iter().zip(&answers).filter(|(_, answer)| is_held(&answer.status));

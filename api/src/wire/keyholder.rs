@@ -1,0 +1,103 @@
+//! Messages below `/admin/v1/keyholder`.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use consigner_keys::keyholder::{Identity, Parcel, Recipient};
+use consigner_rules::Root;
+use serde::{Deserialize, Serialize};
+
+/// A parcel has 92 bytes. The keyholder would end its connection over a huge one.
+const PARCEL_BYTES_MAX: usize = 256;
+
+/// A node's keyholder, according to that node. Only an attestation document proves anything.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyholderReport {
+    /// The node that answers.
+    pub node: u64,
+    /// Whether it is configured to have a keyholder.
+    pub configured: bool,
+    /// Why the keyholder does not answer.
+    pub error: Option<String>,
+    /// Who it is, if it answers.
+    pub identity: Option<KeyholderIdentity>,
+    /// How it is doing, if it answers.
+    pub status: Option<KeyholderStatus>,
+}
+
+/// The public keys of a keyholder, which are new at each start.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyholderIdentity {
+    /// SHA-256 of its TLS key.
+    pub tls_key: Root,
+    /// What secrets are encrypted to.
+    pub recipient: Recipient,
+    /// SHA-256 of the TLS key of its node.
+    pub node_key: Root,
+    /// An enclave's attestation document, in Base64.
+    pub document: Option<String>,
+}
+
+impl From<Identity> for KeyholderIdentity {
+    fn from(Identity { tls_key, recipient, node_key, document }: Identity) -> Self {
+        Self { tls_key, recipient, node_key, document: document.map(|bytes| STANDARD.encode(bytes)) }
+    }
+}
+
+impl From<&KeyholderIdentity> for Identity {
+    /// A document that is not Base64 becomes an empty one, which no verifier accepts.
+    fn from(shown: &KeyholderIdentity) -> Self {
+        let document = shown.document.as_ref().map(|text| STANDARD.decode(text).unwrap_or_default().into());
+        Self { tls_key: shown.tls_key, recipient: shown.recipient, node_key: shown.node_key, document }
+    }
+}
+
+/// How a keyholder is doing. Master keys are named by their fingerprints, in hexadecimal.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyholderStatus {
+    /// Keys that it holds.
+    pub keys: u64,
+    /// Keys of the cluster that it does not hold.
+    pub closed_keys: u64,
+    /// Why those are closed.
+    pub why_closed: Option<String>,
+    /// Whether its keys are all in locked memory.
+    pub memory_locked: bool,
+    /// Whether the kernel enforces Landlock; seccomp is always on.
+    pub landlock: bool,
+    /// The master keys that it has.
+    pub master_keys: Vec<String>,
+    /// The one among them that it was started or built with.
+    pub own_master_key: Option<String>,
+    /// Those that the cluster's data keys are wrapped under.
+    pub needed_master_keys: Vec<String>,
+    /// Whether the node's configuration names a key file or a passphrase file.
+    pub node_has_master_key: bool,
+}
+
+/// A secret that only one keyholder can open, in hexadecimal.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ParcelText(String);
+
+impl From<Parcel> for ParcelText {
+    fn from(parcel: Parcel) -> Self {
+        Self(format!("0x{}", hex::encode(parcel.0)))
+    }
+}
+
+impl ParcelText {
+    pub(crate) fn parse(&self) -> Result<Parcel, String> {
+        let bytes = hex::decode(self.0.strip_prefix("0x").unwrap_or(&self.0)).ok();
+        let parcel = bytes.filter(|bytes| bytes.len() <= PARCEL_BYTES_MAX).map(Parcel);
+        parcel.ok_or_else(|| format!("parcel: not hexadecimal, or more than {PARCEL_BYTES_MAX} bytes"))
+    }
+}
+
+/// Gives a keyholder a master key of the local sealer.
+#[derive(Debug, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Unlock {
+    /// The keyholder that it is encrypted for; a node with another one answers 421.
+    pub recipient: Recipient,
+    /// The master key.
+    pub parcel: ParcelText,
+}

@@ -1,0 +1,180 @@
+//! Which enclave an operator trusts with secrets, and the verdict on what a node shows. Nothing that a node merely says
+//! lowers what is asked of it.
+
+use crate::access::AccessArgs;
+use crate::exit::{CommandResult, usage};
+use crate::output;
+use clap::Args;
+use consigner_api::client::keyholder::Shown;
+use consigner_keyholder::attestation::{self, AttestationError, Document, Expected, Pcr};
+use consigner_keyholder::identity::{self, Distrust};
+use consigner_keys::keyholder::{Identity, Recipient};
+use consigner_node::config::keyholder::Measurements;
+use consigner_node::config::profile;
+use serde::Serialize;
+use std::path::PathBuf;
+
+/// Flags of every command that verifies an enclave.
+#[derive(Debug, Clone, Args)]
+pub struct EnclaveArgs {
+    /// Accept only a keyholder in an enclave with this image; may be repeated [env: CONSIGNER_PCR0]
+    #[arg(long, value_name = "HEX", value_delimiter = ',', value_parser = Measurements::parse_pcr)]
+    pcr0: Vec<Pcr>,
+    /// Accept only a keyholder in an enclave whose image has this signer [env: CONSIGNER_PCR8]
+    #[arg(long, value_name = "HEX", value_parser = Measurements::parse_pcr)]
+    pcr8: Option<Pcr>,
+    /// Root of attestation documents, PEM [env: CONSIGNER_ROOT_CA] [default: AWS's]
+    #[arg(long, value_name = "FILE")]
+    root_ca: Option<PathBuf>,
+}
+
+impl EnclaveArgs {
+    /// What the flags alone say.
+    pub fn flags(&self) -> Measurements {
+        Measurements { pcr0: self.pcr0.clone(), pcr8: self.pcr8, root_ca: self.root_ca.clone() }
+    }
+
+    /// The flags, then the environment, then the profile; a profile that a flag names comes before the environment.
+    pub fn measurements(&self, access: &AccessArgs) -> CommandResult<Measurements> {
+        let environment = profile::enclave_in(&|name| std::env::var(name).ok()).map_err(usage)?;
+        let profile = access.enclave()?;
+        Ok(self.flags().or(if access.profile.is_some() { profile.or(environment) } else { environment.or(profile) }))
+    }
+
+    /// The judge for [`Self::measurements`].
+    pub fn trust(&self, access: &AccessArgs) -> CommandResult<Trust> {
+        Trust::new(&self.measurements(access)?)
+    }
+}
+
+/// How secrets travel inside TLS, the weakest first.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Encryption {
+    /// The node has no keyholder, and sees them.
+    None,
+    /// Encrypted to the key that the node names as its keyholder's.
+    Unattested,
+    /// Encrypted to the key of an expected enclave.
+    Attested,
+}
+
+impl Encryption {
+    /// Prints a line for people.
+    pub fn print(self) {
+        output::line(match self {
+            Self::None => "secrets went inside TLS to a node without a keyholder",
+            Self::Unattested => "secrets were encrypted to the node's keyholder, which is not attested",
+            Self::Attested => "secrets were encrypted to an attested enclave",
+        });
+    }
+}
+
+/// What a node has that is accepted.
+#[derive(Debug, Clone)]
+pub enum Accepted {
+    /// No keyholder.
+    Node,
+    /// A keyholder without an attestation.
+    Process(Recipient),
+    /// An expected enclave.
+    Enclave(Recipient, Box<Document>),
+}
+
+impl Accepted {
+    /// What secrets are encrypted to.
+    pub const fn recipient(&self) -> Option<&Recipient> {
+        match self {
+            Self::Node => None,
+            Self::Process(recipient) | Self::Enclave(recipient, _) => Some(recipient),
+        }
+    }
+
+    /// How secrets get there.
+    pub const fn encryption(&self) -> Encryption {
+        match self {
+            Self::Node => Encryption::None,
+            Self::Process(_) => Encryption::Unattested,
+            Self::Enclave(..) => Encryption::Attested,
+        }
+    }
+}
+
+/// Why a node gets no secret.
+#[derive(Debug, Clone)]
+pub enum Doubt {
+    /// Its keyholder does not answer, for this reason.
+    Down(String),
+    /// An enclave is expected, and it has no keyholder.
+    NoKeyholder,
+    /// It shows this document, and the operator has named no measurement.
+    Unnamed(Box<Document>),
+    /// It is not the expected enclave.
+    Distrusted(Distrust),
+}
+
+impl std::fmt::Display for Doubt {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Down(why) => formatter.write_str(why),
+            Self::NoKeyholder => formatter.write_str(
+                "an enclave is expected, but the node has no keyholder; set keys.keyholder.address there, or expect none",
+            ),
+            Self::Unnamed(document) => write!(
+                formatter,
+                "its keyholder shows an attestation document with {}, and no measurement is named; compare that with what \
+                 `consigner keyholder image` prints for your image, and name it with --pcr0, or its signer with --pcr8",
+                measured(document)
+            ),
+            Self::Distrusted(why) => why.fmt(formatter),
+        }
+    }
+}
+
+/// The measurements of a document, for people.
+pub fn measured(document: &Document) -> String {
+    let signer = (document.pcr8 != [0; 48]).then(|| format!(" and PCR8 {}", hex::encode(document.pcr8)));
+    format!("PCR0 {}{}", hex::encode(document.pcr0), signer.unwrap_or_default())
+}
+
+/// Judges what nodes show.
+#[derive(Debug, Clone)]
+pub struct Trust {
+    expected: Expected,
+    /// Whether a measurement or a root is named.
+    pub wants_enclave: bool,
+}
+
+impl Trust {
+    /// Reads the root's file.
+    pub fn new(measurements: &Measurements) -> CommandResult<Self> {
+        let expected = measurements.expected().map_err(|why| usage(format!("--root-ca: {why}")))?;
+        Ok(Self { expected, wants_enclave: *measurements != Measurements::default() })
+    }
+
+    /// Whether the node that shows this may be given secrets, and how.
+    pub fn judge(&self, Shown { nonce, report }: &Shown) -> Result<Accepted, Doubt> {
+        let Some(report) = report.as_ref().filter(|report| report.configured) else {
+            return if self.wants_enclave { Err(Doubt::NoKeyholder) } else { Ok(Accepted::Node) };
+        };
+        let down = || Doubt::Down(report.error.clone().unwrap_or_else(|| "its keyholder does not answer".to_owned()));
+        let identity = Identity::from(report.identity.as_ref().ok_or_else(down)?);
+        let is_measured = !self.expected.pcr0.is_empty() || self.expected.pcr8.is_some();
+        match identity::verify(&identity, &self.expected, nonce) {
+            Ok(document) if is_measured => Ok(Accepted::Enclave(identity.recipient, Box::new(document))),
+            Ok(document) => Err(Doubt::Unnamed(Box::new(document))),
+            Err(Distrust::NotAttested) if !self.wants_enclave => Ok(Accepted::Process(identity.recipient)),
+            // No root is named either, so the operator needs to hear of the measurements first.
+            Err(Distrust::Document(AttestationError::ForeignChain)) if !self.wants_enclave => Err(unnamed(&identity)),
+            Err(why) => Err(Doubt::Distrusted(why)),
+        }
+    }
+}
+
+fn unnamed(identity: &Identity) -> Doubt {
+    match attestation::read_unverified(identity.document.as_ref().map_or(&[], |signed| signed.as_slice())) {
+        Ok(document) if document.pcr0 == [0; 48] => Doubt::Distrusted(AttestationError::DebugEnclave.into()),
+        Ok(document) => Doubt::Unnamed(Box::new(document)),
+        Err(why) => Doubt::Distrusted(why.into()),
+    }
+}

@@ -1,0 +1,203 @@
+//! `consigner keyholder unlock`: gives each keyholder the key file of the local sealer, which no node gets to see.
+
+use crate::access::AccessArgs;
+use crate::enclave::{Accepted, Doubt, EnclaveArgs, Encryption, Trust};
+use crate::exit::{CommandResult, Exit, failed, usage};
+use crate::output;
+use clap::Args;
+use consigner_api::client::keyholder::{self, Shown, Visit};
+use consigner_api::client::{CallError, ClusterClient, RETRY_PAUSE};
+use consigner_api::wire::{KeyholderStatus, Unlock};
+use consigner_base::error::one_line;
+use consigner_keys::MasterKey;
+use consigner_keys::keyholder::Parcel;
+use http::StatusCode;
+use serde::Serialize;
+use serde_json::json;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+/// How long a keyholder that is starting is waited for.
+const START_TIMEOUT: Duration = Duration::from_secs(10);
+
+pub(super) const EXAMPLES: &str = "Examples:
+  consigner keyholder unlock --profile mainnet --key-file sealing.key --pcr0 \"$PCR0\"
+  consigner keyholder unlock --profile mainnet --key-file sealing.key --unattested
+
+It reaches every endpoint and every member. Run it again after a keyholder has restarted; repeating it is harmless.
+Exit codes: 0 every keyholder has the key and all keys open, 1 none has, 2 usage, 3 some have (each node is reported).";
+
+#[derive(Debug, Args)]
+pub(super) struct UnlockArgs {
+    /// Key file of the local sealer
+    #[arg(long, value_name = "FILE")]
+    key_file: PathBuf,
+    /// Accept a keyholder that is a process: believe the node which key is its keyholder's
+    #[arg(long, conflicts_with_all = ["pcr0", "pcr8", "root_ca"])]
+    unattested: bool,
+    #[command(flatten)]
+    enclave: EnclaveArgs,
+    #[command(flatten)]
+    access: AccessArgs,
+}
+
+/// What happened at one node.
+#[derive(Debug, Default, Serialize)]
+struct Line {
+    node: Option<u64>,
+    url: Option<String>,
+    status: Status,
+    encryption: Option<Encryption>,
+    /// Whether the key file is the one that the keyholder was started or built with.
+    own_master_key: Option<bool>,
+    /// Whether it holds all keys of the cluster.
+    keys_open: Option<bool>,
+    keys: Option<u64>,
+    message: String,
+}
+
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+enum Status {
+    Unlocked,
+    /// The node has no keyholder.
+    Skipped,
+    #[default]
+    Error,
+}
+
+pub(super) async fn main(args: UnlockArgs) -> CommandResult {
+    crate::keys::harden();
+    let trust = args.enclave.trust(&args.access)?;
+    let client = args.access.admin()?;
+    let key =
+        MasterKey::from_key_file(&args.key_file).map_err(|why| usage(format!("--key-file: {}", one_line(&why))))?;
+    let unlocker = Unlocker { key, trust, takes_process: args.unattested };
+    let visits = keyholder::visit_all(&client, async |node, shown| unlocker.unlock(node, shown).await).await;
+    let line = |Visit { node, url, outcome }| Line { node, url, ..Result::unwrap_or_else(outcome, error) };
+    let lines: Vec<Line> = visits.into_iter().map(line).collect();
+    if !args.access.printed_json(&json!({ "data": lines })) {
+        lines.iter().for_each(Line::print);
+    }
+    let count = |status| lines.iter().filter(|line| line.status == status).count();
+    match count(Status::Unlocked) + count(Status::Error) {
+        0 => Err(failed("no node has a keyholder; set keys.keyholder.address")),
+        total => Ok(Exit::from_failures(count(Status::Error), total)),
+    }
+}
+
+struct Unlocker {
+    key: MasterKey,
+    trust: Trust,
+    takes_process: bool,
+}
+
+impl Unlocker {
+    /// Attests again while the keyholder is starting, or has restarted since it was shown.
+    async fn unlock(&self, node: &ClusterClient, mut shown: Shown) -> Line {
+        let begun = Instant::now();
+        let id = |shown: &Shown| shown.report.as_ref().map(|report| report.node);
+        loop {
+            match self.attempt(node, &shown).await {
+                Ok(line) => return line,
+                Err(why) if begun.elapsed() > START_TIMEOUT => return error(why),
+                Err(_) => tokio::time::sleep(RETRY_PAUSE).await,
+            }
+            match keyholder::show(node).await {
+                Ok(again) if id(&again) == id(&shown) => shown = again,
+                // A load balancer has led to another node.
+                Ok(_) | Err(_) => node.reconnect(),
+            }
+        }
+    }
+
+    /// Fails with what may pass.
+    async fn attempt(&self, node: &ClusterClient, shown: &Shown) -> Result<Line, String> {
+        let before = shown.report.as_ref().and_then(|report| report.status.as_ref());
+        let accepted = match self.trust.judge(shown) {
+            Ok(accepted) => accepted,
+            Err(Doubt::NoKeyholder) => Accepted::Node,
+            Err(Doubt::Down(why)) => return Err(why),
+            Err(doubt) => return Ok(error(format!("nothing was sent: {doubt}"))),
+        };
+        let Some(&recipient) = accepted.recipient() else {
+            return Ok(Line { status: Status::Skipped, message: "it has no keyholder".to_owned(), ..Line::default() });
+        };
+        if matches!(accepted, Accepted::Process(_))
+            && let Some(why) = self.objection_to_process(before)
+        {
+            return Ok(error(format!("nothing was sent: {why}")));
+        }
+        let parcel = Parcel::of_master_key(&self.key, &recipient).map_err(|why| why.to_string())?;
+        match keyholder::unlock(node, &Unlock { recipient, parcel: parcel.into() }).await {
+            Ok(status) => Ok(self.outcome(accepted.encryption(), &status)),
+            Err(why @ CallError::Status { status: StatusCode::MISDIRECTED_REQUEST, .. }) => Err(one_line(&why)),
+            Err(why) if why.may_pass() => Err(one_line(&why)),
+            Err(why) => Ok(error(one_line(&why))),
+        }
+    }
+
+    fn objection_to_process(&self, status: Option<&KeyholderStatus>) -> Option<String> {
+        if !self.takes_process {
+            let why = "the keyholder shows no attestation document; if it is meant to be a process, add --unattested";
+            return Some(why.to_owned());
+        }
+        // A process makes the first key that it gets its own, and seals new keys under it.
+        let KeyholderStatus { own_master_key, needed_master_keys: needed, .. } = status?;
+        let fingerprint = self.fingerprint();
+        (own_master_key.is_none() && !needed.is_empty() && !needed.contains(&fingerprint)).then(|| {
+            format!(
+                "the key file is master key {fingerprint}, but the cluster's keys need {}; name that file, or start the \
+                 keyholder with a new one as its --key-file",
+                needed.join(" and ")
+            )
+        })
+    }
+
+    fn outcome(&self, encryption: Encryption, status: &KeyholderStatus) -> Line {
+        let fingerprint = self.fingerprint();
+        let is_own = status.own_master_key.as_ref() == Some(&fingerprint);
+        let is_needed = status.needed_master_keys.contains(&fingerprint);
+        let keys_open = status.closed_keys == 0;
+        let form = if encryption == Encryption::Attested { "attested enclave" } else { "not attested" };
+        let key = match (is_own, is_needed) {
+            (true, _) => "is its own",
+            (false, true) => "is not its own, so it only opens keys",
+            (false, false) => "is not the one that it was started or built with, and opens nothing; check --key-file",
+        };
+        let keys = match &status.why_closed {
+            Some(why) => format!("{} keys are open; {why}", status.keys),
+            None if status.keys == 0 => "the cluster has no keys yet".to_owned(),
+            None => format!("all {} keys are open", status.keys),
+        };
+        Line {
+            status: if (is_own || is_needed) && keys_open { Status::Unlocked } else { Status::Error },
+            encryption: Some(encryption),
+            own_master_key: Some(is_own),
+            keys_open: Some(keys_open),
+            keys: Some(status.keys),
+            message: format!("{form}; master key {fingerprint} {key}; {keys}"),
+            ..Line::default()
+        }
+    }
+
+    fn fingerprint(&self) -> String {
+        hex::encode(self.key.fingerprint())
+    }
+}
+
+fn error(message: String) -> Line {
+    Line { message, ..Line::default() }
+}
+
+impl Line {
+    fn print(&self) {
+        let status = match self.status {
+            Status::Unlocked => "unlocked",
+            Status::Skipped => "skipped",
+            Status::Error => "error",
+        };
+        let url = output::cell(self.url.as_ref());
+        output::line(&format!("{status:<8}  node {}  {url}: {}", output::cell(self.node), self.message));
+    }
+}

@@ -1,0 +1,194 @@
+//! Finds a node that may be given secrets, anew for each call: a failover, a load balancer or a keyholder's restart may
+//! have changed who answers.
+
+use crate::enclave::{Accepted, Doubt, Encryption, Trust};
+use crate::output;
+use consigner_api::client::keyholder::{self, BALANCER_TRIES, Shown};
+use consigner_api::client::{CallError, ClusterClient, RETRY_TIMEOUT, keys, retry};
+use consigner_api::wire::KeyStatus;
+use consigner_base::error::one_line;
+use consigner_keys::SecretKey;
+use consigner_rules::PublicKey;
+use futures::future::join_all;
+use http::StatusCode;
+use std::cell::Cell;
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+/// An endpoint that takes longer to show its keyholder is asked only when its turn comes.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// How long the first look waits for a keyholder that is starting.
+const FIRST_LOOK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Why no node took a call.
+#[derive(Debug)]
+pub(in crate::keys) enum SendError {
+    /// The call failed.
+    Call(CallError),
+    /// Nodes were refused. `may_pass` if others were only unavailable.
+    Refused { reasons: BTreeSet<String>, may_pass: bool },
+    /// A keyholder is not connected.
+    Down(String),
+}
+
+impl SendError {
+    fn may_pass(&self) -> bool {
+        match self {
+            Self::Call(error) => error.may_pass(),
+            Self::Refused { may_pass, .. } => *may_pass,
+            Self::Down(_) => true,
+        }
+    }
+}
+
+impl std::fmt::Display for SendError {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Call(error) => formatter.write_str(&one_line(error)),
+            Self::Refused { reasons, .. } => formatter.write_str(&Vec::from_iter(reasons.clone()).join("; ")),
+            Self::Down(why) => formatter.write_str(why),
+        }
+    }
+}
+
+impl std::error::Error for SendError {}
+
+/// Sends secrets and their histories, and only to nodes that the operator trusts.
+pub(in crate::keys) struct Importer {
+    /// A client for each endpoint, in the order in which they are tried.
+    nodes: Vec<ClusterClient>,
+    trust: Trust,
+    weakest: Cell<Option<Encryption>>,
+}
+
+impl Importer {
+    pub(in crate::keys) fn new(client: &ClusterClient, trust: Trust) -> Self {
+        Self { nodes: client.endpoints().iter().map(|url| client.at(url)).collect(), trust, weakest: Cell::new(None) }
+    }
+
+    /// Looks at all endpoints and sends nothing. Fails if none may be given secrets, or one is an enclave that nobody
+    /// has named. Those with a keyholder are tried first from now on.
+    pub(in crate::keys) async fn survey(&mut self) -> Result<(), SendError> {
+        let look = async |node| tokio::time::timeout(SURVEY_TIMEOUT, keyholder::show(node)).await.ok()?.ok();
+        let shown = join_all(self.nodes.iter().map(look)).await;
+        let mut reasons = BTreeSet::new();
+        let mut ranked = Vec::new();
+        for (node, shown) in self.nodes.iter().zip(shown) {
+            let encryption = shown.and_then(|shown| match self.trust.judge(&shown) {
+                Ok(accepted) => Some(accepted.encryption()),
+                Err(Doubt::Down(_)) => None,
+                Err(doubt) => {
+                    reasons.insert(explain(node, &shown, &doubt));
+                    None
+                }
+            });
+            ranked.push((encryption, node.clone()));
+        }
+        if !self.trust.wants_enclave && !reasons.is_empty() {
+            return Err(SendError::Refused { reasons, may_pass: false });
+        }
+        ranked.sort_by_key(|(encryption, _)| std::cmp::Reverse(*encryption));
+        self.nodes = ranked.into_iter().map(|(_, node)| node).collect();
+        let is_starting =
+            |error: &SendError| error.may_pass() && !matches!(error, SendError::Call(CallError::Unreachable(_)));
+        retry(FIRST_LOOK_TIMEOUT, is_starting, || self.once(async |_, _| Ok(()))).await?;
+        reasons.iter().for_each(|why| output::complain(&format!("warning: nothing is sent to {why}")));
+        Ok(())
+    }
+
+    /// The weakest way in which a secret was sent; `None` if none was.
+    pub(in crate::keys) fn encryption(&self) -> Option<Encryption> {
+        self.weakest.get()
+    }
+
+    /// Sends one batch, retrying through elections and restarts. Returns one answer per secret, in order.
+    pub(in crate::keys) async fn send(
+        &self,
+        secrets: &[&SecretKey],
+        history: Option<&str>,
+        accept: &[PublicKey],
+    ) -> Result<Vec<KeyStatus>, SendError> {
+        retry(RETRY_TIMEOUT, SendError::may_pass, || self.send_once(secrets, history, accept)).await
+    }
+
+    /// [`Self::send`] without waiting for what is unavailable.
+    pub(in crate::keys) async fn send_once(
+        &self,
+        secrets: &[&SecretKey],
+        history: Option<&str>,
+        accept: &[PublicKey],
+    ) -> Result<Vec<KeyStatus>, SendError> {
+        self.once(async |node, accepted| {
+            if !secrets.is_empty() {
+                let now = accepted.encryption();
+                self.weakest.set(Some(self.weakest.get().map_or(now, |before| before.min(now))));
+            }
+            keys::import(node, secrets, accepted.recipient(), history, accept).await
+        })
+        .await
+    }
+
+    /// Makes a call at the first node that is accepted and available. An endpoint that led to a wrong node is tried
+    /// again on new connections.
+    pub(in crate::keys) async fn once<T>(
+        &self,
+        call: impl AsyncFn(&ClusterClient, &Accepted) -> Result<T, CallError>,
+    ) -> Result<T, SendError> {
+        let mut failure = CallError::NoEndpoint;
+        let mut reasons = BTreeSet::new();
+        let mut down = None;
+        let mut nodes: Vec<&ClusterClient> = self.nodes.iter().collect();
+        for _ in 0..BALANCER_TRIES {
+            for node in std::mem::take(&mut nodes) {
+                let called = match keyholder::show(node).await.map(|shown| (self.trust.judge(&shown), shown)) {
+                    Ok((Ok(accepted), _)) => Some(call(node, &accepted).await),
+                    Ok((Err(doubt @ Doubt::Down(_)), shown)) => {
+                        down = Some(explain(node, &shown, &doubt));
+                        None
+                    }
+                    Ok((Err(doubt), shown)) => {
+                        reasons.insert(explain(node, &shown, &doubt));
+                        if !self.trust.wants_enclave {
+                            return Err(SendError::Refused { reasons, may_pass: false });
+                        }
+                        nodes.push(node);
+                        None
+                    }
+                    Err(error) => Some(Err(error)),
+                };
+                match called {
+                    Some(Err(error)) if node.gives_way(&error) => {
+                        if matches!(error, CallError::Status { status: StatusCode::MISDIRECTED_REQUEST, .. }) {
+                            nodes.push(node);
+                        }
+                        failure = failure.or(error);
+                    }
+                    Some(ended) => return ended.map_err(SendError::Call),
+                    None => {}
+                }
+                node.reconnect();
+            }
+        }
+        Err(give_up(failure, down, reasons))
+    }
+}
+
+/// The error when every endpoint has failed, has no keyholder at present, or was refused.
+fn give_up(failure: CallError, down: Option<String>, mut reasons: BTreeSet<String>) -> SendError {
+    if reasons.is_empty() {
+        return down.map_or(SendError::Call(failure), SendError::Down);
+    }
+    let may_pass = down.is_some() || failure.may_pass();
+    reasons.extend(down);
+    reasons.extend((!matches!(failure, CallError::NoEndpoint)).then(|| one_line(&failure)));
+    SendError::Refused { reasons, may_pass }
+}
+
+fn explain(node: &ClusterClient, shown: &Shown, doubt: &Doubt) -> String {
+    let url = node.endpoints().concat();
+    match &shown.report {
+        Some(report) => format!("node {} at {url}: {doubt}", report.node),
+        None => format!("{url}, which runs an earlier release: {doubt}"),
+    }
+}
