@@ -22,6 +22,7 @@ use consigner_keys::backup::{ClusterSealers, Resealed, reseal_for};
 use consigner_net::ReloadableClientTls;
 use consigner_net::tls::ALPN_PEER;
 use consigner_node::config::Config;
+use consigner_node::config::sealer::SealerKind;
 use consigner_node::serve::{network, sealers};
 use consigner_raft::restore::{
     Combined, FloorError, NewNode, ResumeAt, check_clock, check_vacant, resume_floor, write,
@@ -46,6 +47,15 @@ pub(super) async fn main(args: &RestoreArgs) -> CommandResult {
     let loaded = load(&args.config)?;
     for remark in &loaded.remarks {
         output::complain(remark);
+    }
+    let sealer = &loaded.config.keys.sealer;
+    if sealer.in_use == SealerKind::Local && sealer.local.is_none() {
+        return Err(usage(format!(
+            "{} names no key file, because the keyholder gets it; but a restore seals the keys anew in this process. Name \
+             the key file for this command alone, on a machine that you trust with it: \
+             CONSIGNER_KEYS_SEALER_LOCAL_KEY_FILE=FILE consigner cluster restore ..",
+            args.config.display()
+        )));
     }
     crate::keys::harden();
     restore(args, &loaded.config).await?.print(args.json);
