@@ -3,6 +3,7 @@
 use crate::access::AccessArgs;
 use crate::doctor::host::Host;
 use crate::doctor::{self, report::DoctorReport};
+use crate::enclave::{EnclaveArgs, Trust};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
@@ -23,6 +24,8 @@ pub struct DoctorArgs {
     user: Option<User>,
     #[command(flatten)]
     access: AccessArgs,
+    #[command(flatten)]
+    enclave: EnclaveArgs,
     /// WARN counts as FAIL
     #[arg(long)]
     strict: bool,
@@ -32,6 +35,7 @@ const EXAMPLES: &str = "Examples:
   consigner doctor --config /etc/consigner/consigner.yaml
   consigner doctor --dir ./consigner-dev
   consigner doctor --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem --key admin-key.pem
+  consigner doctor --profile mainnet --pcr0 \"$PCR0\"
   consigner doctor --config consigner.yaml --json --strict
 
 Each check is PASS, WARN, FAIL or SKIP (not looked at, with the reason). Nothing is changed.
@@ -50,7 +54,9 @@ async fn examine(args: &DoctorArgs) -> CommandResult<DoctorReport> {
     let host = Host::this();
     if let Some(file) = &args.config {
         let variables: Vec<(String, String)> = consigner_node::config::environment().collect();
-        return doctor::configuration(file, &variables, args.user.clone(), &host).await.map_err(usage);
+        return doctor::configuration(file, &variables, args.user.clone(), &args.enclave.flags(), &host)
+            .await
+            .map_err(usage);
     }
     if !args.access.names_cluster() {
         return Err(usage(
@@ -58,11 +64,12 @@ async fn examine(args: &DoctorArgs) -> CommandResult<DoctorReport> {
         ));
     }
     let client = args.access.admin()?;
+    let named = args.enclave.measurements(&args.access)?;
     match &args.access.dir {
         Some(dir) => {
             let deployment = Deployment::read(dir).map_err(usage)?;
-            doctor::directory(dir, &deployment, &client, &host).await.map_err(usage)
+            doctor::directory(dir, &deployment, &client, &named, &host).await
         }
-        None => Ok(doctor::endpoints(&client).await),
+        None => Ok(doctor::endpoints(&client, &Trust::new(&named)?).await),
     }
 }

@@ -3,9 +3,11 @@
 use super::catalog;
 use super::checks::access;
 use super::checks::cluster::{self, ClockOffset};
-use super::checks::{archive, certificates, keys};
+use super::checks::{archive, certificates, keyholder, keys};
 use super::probe::{self, judge};
 use super::report::{Finding, Verdict};
+use crate::enclave::Trust;
+use consigner_api::client::keyholder::{Visit, show, visit_all};
 use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT, admin};
 use consigner_api::wire::{ClusterStatus, CurrentPolicy, Data, DataKeys, SealerEntry, TokenEntry, path};
 use consigner_base::error::one_line;
@@ -66,6 +68,30 @@ pub async fn examine(client: &ClusterClient) -> ClusterFindings {
         findings.extend(look(&listener).await);
     }
     ClusterFindings { policy: policy.ok(), findings }
+}
+
+/// Has each node's keyholder attest itself.
+pub async fn keyholders(client: &ClusterClient, trust: &Trust) -> Vec<Finding> {
+    let finding = |Visit { node, url, outcome }| {
+        let verdict = Result::unwrap_or_else(outcome, |why: String| unasked(&why, trust));
+        verdict.on(&catalog::KEYHOLDER, node.map(|id| format!("node {id}")).or(url).unwrap_or_default())
+    };
+    visit_all(client, async |_, shown| keyholder::running(trust, &shown)).await.into_iter().map(finding).collect()
+}
+
+/// Has one node's keyholder attest itself.
+pub async fn keyholder_of(node: &ClusterClient, trust: &Trust) -> Verdict {
+    show(node).await.map_or_else(|error| unasked(&one_line(&error), trust), |shown| keyholder::running(trust, &shown))
+}
+
+/// A node that cannot be asked must not pass for the expected enclave.
+fn unasked(why: &str, trust: &Trust) -> Verdict {
+    let reason = format!("the node cannot be asked for its keyholder: {why}");
+    if trust.wants_enclave {
+        Verdict::fail(reason, "name its admin port with --endpoint")
+    } else {
+        Verdict::skip(reason)
+    }
 }
 
 fn members(status: &ClusterStatus) -> Vec<Finding> {

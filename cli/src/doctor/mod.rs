@@ -15,11 +15,14 @@ mod render;
 mod report;
 mod setup;
 
+use crate::enclave::Trust;
+use crate::exit::{CommandResult, usage};
 use catalog::{CHECKS, Group};
-use checks::{access, cluster};
+use checks::{access, cluster, keyholder};
 use consigner_api::client::ClusterClient;
 use consigner_devnet::deployment::Deployment;
 use consigner_node::config::ConfigError;
+use consigner_node::config::keyholder::Measurements;
 use consigner_node::user::User;
 use host::Host;
 use report::{DoctorReport, Finding, Status, Verdict};
@@ -34,12 +37,14 @@ async fn configuration(
     file: &Path,
     variables: &[(String, String)],
     user: Option<User>,
+    named: &Measurements,
     host: &Host,
 ) -> Result<DoctorReport, ConfigError> {
     let node = NodeSetup::read(file, variables, user)?;
     let pid =
         node.config.node.pid_file.as_ref().and_then(|file| std::fs::read_to_string(file).ok()?.trim().parse().ok());
     let mut findings = offline::examine(&node, None);
+    findings.push(keyholder::configured(&node.config, named).on(&catalog::KEYHOLDER, &node.name));
     findings.extend(local::node_on(host, &node, pid));
     findings.extend(local::machine_of(host).await);
     findings.push(lease(std::slice::from_ref(&node)));
@@ -52,8 +57,9 @@ async fn configuration(
 }
 
 /// Examines a running cluster through its endpoints alone.
-async fn endpoints(client: &ClusterClient) -> DoctorReport {
+async fn endpoints(client: &ClusterClient, trust: &Trust) -> DoctorReport {
     let mut findings = live::examine(client).await.findings;
+    findings.extend(live::keyholders(client, trust).await);
     let why = "machines and configurations are not seen through endpoints: run doctor on each node with --config";
     skip_unseen(&mut findings, |_| true, why);
     DoctorReport::new(client.endpoints().join(","), findings)
@@ -64,15 +70,22 @@ async fn directory(
     dir: &Path,
     deployment: &Deployment,
     client: &ClusterClient,
+    named: &Measurements,
     host: &Host,
-) -> Result<DoctorReport, ConfigError> {
+) -> CommandResult<DoctorReport> {
     let live::ClusterFindings { policy, mut findings } = live::examine(client).await;
     // The certificate files show more than the probes of the listeners.
     findings.retain(|finding| finding.id != catalog::LIFETIMES.id);
     let anchors = crate::audit::anchors::anchors(client).await.ok().map(|found| found.anchors);
     let mut nodes = Vec::new();
     for entry in &deployment.nodes {
-        let node = NodeSetup::read(&entry.data_dir.with_file_name(DEV_CONFIG), &[], None)?;
+        let node = NodeSetup::read(&entry.data_dir.with_file_name(DEV_CONFIG), &[], None).map_err(usage)?;
+        findings.push(keyholder::configured(&node.config, named).on(&catalog::KEYHOLDER, &node.name));
+        if let Some(configured) = &node.config.keys.keyholder {
+            let trust = Trust::new(&named.clone().or(configured.enclave.clone().unwrap_or_default()))?;
+            findings
+                .push(live::keyholder_of(&client.at(&entry.api_url), &trust).await.on(&catalog::KEYHOLDER, &node.name));
+        }
         findings.extend(offline::examine(&node, policy));
         findings.extend(local::node_on(host, &node, Some(entry.pid)));
         findings.push(access::audit_log(&node.config, anchors.clone()).await.on(&catalog::AUDIT_VERIFIED, &node.name));

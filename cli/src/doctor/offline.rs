@@ -1,7 +1,7 @@
 //! Runs the checks that need only one configuration and its files.
 
 use super::catalog::*;
-use super::checks::{access, archive, certificates, credentials, files, keys, listeners};
+use super::checks::{access, archive, certificates, credentials, files, keyholder, keys, listeners};
 use super::report::{Finding, Verdict};
 use super::setup::NodeSetup;
 
@@ -14,11 +14,11 @@ pub fn examine(node: &NodeSetup, policy: Option<u64>) -> Vec<Finding> {
         (CONFIG_VALID, valid(node)),
         (GENERATION, keys::generation(config)),
         (ROTATION, keys::rotation(node)),
-        (SEALER, keys::sealer(&config.keys.sealer)),
+        (SEALER, keys::sealer(config)),
         (AT_REST, keys::at_rest(node)),
         (CREDENTIALS, credentials::logins(node)),
         (DEVELOPMENT_KEYS, keys::development(config)),
-        (ENCLAVE, Verdict::skip("keys are decrypted in the memory of the node; enclaves are not supported")),
+        (ENCLAVE, keyholder::enclave(config)),
         (MUTUAL_TLS, listeners::mutual_tls(config)),
         (TLS_VERSIONS, listeners::versions(config)),
         (KEY_SERVICES, credentials::services(&node.settings)),

@@ -26,6 +26,7 @@ mod history;
 mod init;
 mod key_floor;
 mod keyholder_image;
+mod keyholder_import;
 mod keys;
 mod manual;
 mod network_security;

@@ -1,5 +1,6 @@
 //! Tests of the configuration checks, setting by setting.
 
+use super::keyholder;
 use crate::doctor::host::Host;
 use crate::doctor::local::node_on;
 use crate::doctor::offline::examine;
@@ -7,6 +8,7 @@ use crate::doctor::report::Finding;
 use crate::doctor::report::Status::{self, Fail, Pass, Skip, Warn};
 use crate::doctor::setup::NodeSetup;
 use consigner_keys::FileUser;
+use consigner_node::config::keyholder::Measurements;
 use consigner_node::config::{Config, Origin, Settings, keys};
 use consigner_node::user::User;
 use rcgen::{CertificateParams, DnType, KeyPair};
@@ -74,6 +76,8 @@ const CASES: &[(&str, &str, Status)] = &[
     ("archive.kept", "", Pass),
     ("archive.kept", "archive.retention-days=1", Warn),
     ("keys.sealer", "keys.sealer.local.passphrase-file=p", Warn),
+    ("keys.sealer", "keys.keyholder.address=/run/k.sock", Pass),
+    ("keys.sealer", "keys.keyholder.address=/run/k.sock keys.sealer.local.key-file=k", Warn),
     ("keys.sealer", "keys.sealer.use=vault-transit", Pass),
     ("keys.at-rest", "", Skip),
     ("keys.at-rest", "node.data-dir=c keys.sealer.local.key-file=c/k", Fail),
@@ -274,4 +278,24 @@ fn shared_authorities_and_wrong_names_count() {
         let all = format!("{base} {words}").replace('@', &format!("{}/", dir.path().display()));
         assert_eq!(status(id, &all, None), expected, "{id}: {words}");
     }
+}
+
+#[test]
+fn a_keyholder_is_judged_by_its_configuration_and_by_what_the_operator_expects() {
+    let enclave = format!("keys.keyholder.address=vsock:16 keys.keyholder.pcr0={}", "aa".repeat(48));
+    let nothing = Measurements::default();
+    let image = |byte| Measurements { pcr0: vec![[byte; 48]], ..Measurements::default() };
+    for (words, named, expected) in [
+        ("", &nothing, Skip),
+        ("", &image(0xaa), Fail),
+        ("keys.keyholder.address=child keys.sealer.local.key-file=k", &nothing, Pass),
+        ("keys.keyholder.address=/run/k.sock", &image(0xaa), Fail),
+        (&enclave, &nothing, Pass),
+        (&enclave, &image(0xaa), Pass),
+        (&enclave, &image(0xbb), Fail),
+        (&format!("{enclave} keys.sealer.local.key-file=k"), &nothing, Warn),
+    ] {
+        assert_eq!(keyholder::configured(&setup(words).config, named).status, expected, "{words}");
+    }
+    assert_eq!(status("keys.enclave", &enclave, None), Pass);
 }

@@ -3,8 +3,8 @@
 use crate::doctor::report::Verdict;
 use crate::doctor::setup::NodeSetup;
 use consigner_api::wire::DataKeyEntry;
+use consigner_node::config::Config;
 use consigner_node::config::sealer::{LocalSecret, SealerKind};
-use consigner_node::config::{Config, SealerConfig};
 use consigner_raft::{NodeStatus, Sealing};
 
 /// An older master key should be rotated. Cryptoperiods of key-wrapping keys are one to two years (NIST SP 800-57 part
@@ -12,12 +12,16 @@ use consigner_raft::{NodeStatus, Sealing};
 const MASTER_KEY_DAYS_MAX: u64 = 365;
 
 /// Checks the sealer that wraps the data keys.
-pub fn sealer(sealer: &SealerConfig) -> Verdict {
+pub fn sealer(config: &Config) -> Verdict {
+    let sealer = &config.keys.sealer;
     if sealer.in_use != SealerKind::Local {
         return Verdict::pass(format!(
             "{} wraps the data keys; a copied disk is useless without it",
             sealer.in_use.word()
         ));
+    }
+    if sealer.local.is_none() && config.keys.keyholder.is_some() {
+        return Verdict::pass("the node has no key file: only its keyholder gets the master key");
     }
     let is_passphrase =
         sealer.local.as_ref().is_some_and(|local| matches!(local.secret, LocalSecret::PassphraseFile(_)));
@@ -82,6 +86,9 @@ pub fn rotation(node: &NodeSetup) -> Verdict {
     }
     if sealer.in_use != SealerKind::Local {
         return Verdict::skip(format!("{} rotates its master key by its own rules", sealer.in_use.word()));
+    }
+    if local.is_none() && node.config.keys.keyholder.is_some() {
+        return Verdict::skip("the key file is not the node's, so its age is unknown");
     }
     let age = local.and_then(|local| {
         let (LocalSecret::KeyFile(file) | LocalSecret::PassphraseFile(file)) = &local.secret;

@@ -8,6 +8,7 @@ pub mod cluster;
 mod config_tests;
 pub mod credentials;
 pub mod files;
+pub mod keyholder;
 pub mod keys;
 pub mod listeners;
 pub mod machine;

@@ -1,0 +1,136 @@
+//! Checks of the keyholder: what a configuration asks for, and what a running node can prove.
+
+use crate::doctor::report::Verdict;
+use crate::enclave::{Accepted, Doubt, Trust, measured};
+use consigner_api::client::keyholder::Shown;
+use consigner_api::wire::KeyholderStatus;
+use consigner_node::config::Config;
+use consigner_node::config::keyholder::{KeyholderAddress, Measurements};
+use consigner_node::config::sealer::SealerKind;
+
+const IN_THE_NODE: &str = "keys are decrypted in the memory of the node; keys.keyholder.address moves them out";
+const HOST_HAS_KEY: &str =
+    "its host has the key file or passphrase, so root there can open the keys without the enclave";
+const TAKE_KEY_AWAY: &str =
+    "remove keys.sealer.local.* and the files from the host, and use `consigner keyholder unlock`";
+
+/// The enclave that a configuration accepts.
+fn accepted(config: &Config) -> Option<&Measurements> {
+    config.keys.keyholder.as_ref()?.enclave.as_ref()
+}
+
+/// Whether the configuration asks for an enclave.
+pub fn enclave(config: &Config) -> Verdict {
+    match (accepted(config), &config.keys.keyholder) {
+        (Some(_), _) => Verdict::pass("the node takes only a keyholder that attests an enclave"),
+        (None, Some(_)) => Verdict::skip("the keyholder is a process, whose memory root can read"),
+        (None, None) => Verdict::skip(IN_THE_NODE),
+    }
+}
+
+/// The keyholder of a configuration. `named` is what the operator expects.
+pub fn configured(config: &Config, named: &Measurements) -> Verdict {
+    let is_expected = *named != Measurements::default();
+    let (keyholder, accepted) = match (&config.keys.keyholder, accepted(config)) {
+        (Some(keyholder), Some(accepted)) => (keyholder, accepted),
+        _ if is_expected => {
+            let fix = "set keys.keyholder.address, and keys.keyholder.pcr0 or keys.keyholder.pcr8";
+            return Verdict::fail("an enclave is expected, but the configuration asks for none", fix);
+        }
+        (None, _) => return Verdict::skip(IN_THE_NODE),
+        (Some(keyholder), None) if keyholder.address == KeyholderAddress::Child => {
+            return Verdict::pass("the keys are in a sandboxed child process");
+        }
+        (Some(keyholder), None) => return Verdict::pass(format!("the keys are in a process at {}", keyholder.address)),
+    };
+    let mut verdicts = Vec::new();
+    let takes_other_image = accepted.pcr0.is_empty() || accepted.pcr0.iter().any(|pcr0| !named.pcr0.contains(pcr0));
+    if (!named.pcr0.is_empty() && takes_other_image) || named.pcr8.is_some_and(|pcr8| accepted.pcr8 != Some(pcr8)) {
+        let fix = "make keys.keyholder.pcr0 and keys.keyholder.pcr8 say the same as --pcr0 and --pcr8";
+        verdicts.push(Verdict::fail("the configuration accepts other enclaves than those that are named", fix));
+    }
+    if config.keys.sealer.local.is_some() {
+        verdicts.push(Verdict::warn(HOST_HAS_KEY, TAKE_KEY_AWAY));
+    }
+    if config.keys.sealer.in_use == SealerKind::VaultTransit {
+        let why = "Vault gives the data keys to the node, so root there can open the keys without the enclave";
+        verdicts.push(Verdict::warn(why, "use aws-kms, or a key file that only `consigner keyholder unlock` reads"));
+    }
+    Verdict::worst(
+        verdicts,
+        format!("the keys are in an enclave at {}, whose measurements are named", keyholder.address),
+    )
+}
+
+/// The keyholder of a running node, by a document that was made for this run.
+pub fn running(trust: &Trust, shown: &Shown) -> Verdict {
+    let status = shown.report.as_ref().and_then(|report| report.status.as_ref());
+    let mut weaknesses = Vec::new();
+    let (form, is_enclave) = match trust.judge(shown) {
+        Ok(Accepted::Node) => return Verdict::skip(IN_THE_NODE),
+        Ok(Accepted::Process(_)) => ("a process, not attested".to_owned(), false),
+        Ok(Accepted::Enclave(_, document)) => (format!("an enclave with {}, verified", measured(&document)), true),
+        Err(Doubt::Unnamed(document)) => {
+            let fix = "name your image with --pcr0, or its signer with --pcr8";
+            weaknesses.push(Verdict::warn("nobody has named these measurements", fix));
+            (format!("an enclave with {}, not verified", measured(&document)), true)
+        }
+        Err(Doubt::Down(why)) => return Verdict::fail(why, "start the keyholder, or mend what the node refuses of it"),
+        Err(doubt @ (Doubt::NoKeyholder | Doubt::Distrusted(_))) => {
+            return Verdict::fail(doubt.to_string(), "send this node no secret until it runs the expected enclave");
+        }
+    };
+    weaknesses.extend(status.into_iter().flat_map(|status| weaknesses_of(status, is_enclave)));
+    let keys = status.map(|status| format!(", holds {} keys", status.keys)).unwrap_or_default();
+    let sandbox = if status.is_some_and(|status| status.landlock) { "seccomp, Landlock" } else { "seccomp" };
+    let verdict = Verdict::worst(weaknesses, format!("{sandbox}, locked memory"));
+    Verdict { reason: format!("{form}{keys}: {}", verdict.reason), ..verdict }
+}
+
+fn weaknesses_of(status: &KeyholderStatus, is_enclave: bool) -> Vec<Verdict> {
+    let unlock = "`consigner keyholder unlock`, or mend the sealer";
+    let weaknesses = [
+        status.why_closed.as_ref().map(|why| Verdict::fail(why, unlock)),
+        (is_enclave && status.node_has_master_key).then(|| Verdict::warn(HOST_HAS_KEY, TAKE_KEY_AWAY)),
+        (!status.memory_locked).then(|| {
+            Verdict::warn("its memory is not locked, so keys may reach swap", "raise its LimitMEMLOCK (ulimit -l)")
+        }),
+        (!status.landlock).then(|| {
+            Verdict::warn("its kernel has no Landlock, only seccomp", "run it on Linux 5.13 or later, with Landlock on")
+        }),
+    ];
+    weaknesses.into_iter().flatten().collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::doctor::report::Status::{Fail, Warn};
+
+    #[test]
+    fn each_weakness_of_a_running_keyholder_is_named() {
+        let sound = KeyholderStatus {
+            keys: 1,
+            closed_keys: 0,
+            why_closed: None,
+            memory_locked: true,
+            landlock: true,
+            master_keys: Vec::new(),
+            own_master_key: None,
+            needed_master_keys: Vec::new(),
+            node_has_master_key: false,
+        };
+        let with_file = KeyholderStatus { node_has_master_key: true, ..sound.clone() };
+        assert_eq!(weaknesses_of(&sound, true), []);
+        assert_eq!(weaknesses_of(&with_file, false), []);
+        for (status, expected, words) in [
+            (with_file, Warn, "key file"),
+            (KeyholderStatus { memory_locked: false, ..sound.clone() }, Warn, "not locked"),
+            (KeyholderStatus { landlock: false, ..sound.clone() }, Warn, "Landlock"),
+            (KeyholderStatus { why_closed: Some("2 keys wait".to_owned()), ..sound }, Fail, "2 keys wait"),
+        ] {
+            let found = weaknesses_of(&status, true);
+            assert!(matches!(&found[..], [one] if one.status == expected && one.reason.contains(words)), "{found:?}");
+        }
+    }
+}
