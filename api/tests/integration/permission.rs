@@ -369,3 +369,27 @@ async fn hosts_and_addresses_of_the_policy_narrow_every_listener() {
     ])
     .await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn whoever_imports_unlocks_or_watches_may_verify_the_keyholder() {
+    let node = node().await;
+    // The verb, and the status of a look and of an unlock: this node has no keyholder to unlock.
+    let rows = [("status", 200, 403), ("keys-import", 200, 403), ("cluster", 200, 421), ("keys-list", 403, 403)];
+    let roles = rows.map(|(verb, ..)| format!("  {verb}: {{operations: [admin.{verb}]}}\n"));
+    let clients =
+        rows.map(|(verb, ..)| format!("  - {{name: {verb}, certificate: {{common-name: {verb}}}, roles: [{verb}]}}\n"));
+    node.applied(&policy(&roles.concat(), &clients.concat())).await;
+    let bytes = format!("0x{}", "07".repeat(32));
+    for (verb, looks, unlocks) in rows {
+        let shown = get(&format!("/admin/v1/keyholder?nonce={bytes}")).by(verb).of(&node).await;
+        assert_eq!(shown.status, looks, "{verb}: {}", shown.body);
+        assert_eq!(shown.body.contains("\"configured\":false"), looks == 200, "{verb}: {}", shown.body);
+        let request = json!({"recipient": bytes, "parcel": bytes}).to_string();
+        let unlocked = post("/admin/v1/keyholder/unlock", request).by(verb).of(&node).await;
+        assert_eq!(unlocked.status, unlocks, "{verb}: {}", unlocked.body);
+    }
+    for query in ["", "?nonce=0x07", "?other=1"] {
+        let answer = get(&format!("/admin/v1/keyholder{query}")).by("admin").of(&node).await;
+        assert!(answer.status == 400 && answer.error().contains("32 random bytes"), "{}", answer.body);
+    }
+}
