@@ -33,13 +33,15 @@ pub struct KeyholderIdentity {
     pub recipient: Recipient,
     /// SHA-256 of the TLS key of its node.
     pub node_key: Root,
+    /// SHA-256 of its settings, which name its master key.
+    pub settings: Root,
     /// An enclave's attestation document, in Base64.
     pub document: Option<String>,
 }
 
 impl From<Identity> for KeyholderIdentity {
-    fn from(Identity { tls_key, recipient, node_key, document }: Identity) -> Self {
-        Self { tls_key, recipient, node_key, document: document.map(|bytes| STANDARD.encode(bytes)) }
+    fn from(Identity { tls_key, recipient, node_key, settings, document }: Identity) -> Self {
+        Self { tls_key, recipient, node_key, settings, document: document.map(|bytes| STANDARD.encode(bytes)) }
     }
 }
 
@@ -47,7 +49,8 @@ impl From<&KeyholderIdentity> for Identity {
     /// A document that is not Base64 becomes an empty one, which no verifier accepts.
     fn from(shown: &KeyholderIdentity) -> Self {
         let document = shown.document.as_ref().map(|text| STANDARD.decode(text).unwrap_or_default().into());
-        Self { tls_key: shown.tls_key, recipient: shown.recipient, node_key: shown.node_key, document }
+        let KeyholderIdentity { tls_key, recipient, node_key, settings, .. } = *shown;
+        Self { tls_key, recipient, node_key, settings, document }
     }
 }
 
