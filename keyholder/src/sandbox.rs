@@ -96,7 +96,8 @@ pub fn confine() -> Result<Confinement> {
     if !hardening.complete() {
         bail!("the keyholder cannot protect its memory: {hardening}; allow it setrlimit and prctl");
     }
-    // aws-lc looks at files when it is first asked for randomness.
+    // Both look at files when they are first asked. In a static program, `getrandom` keeps /dev/urandom open.
+    getrandom::fill(&mut [0]).context("the kernel gives no randomness")?;
     aws_lc_rs::rand::fill(&mut [0]).context("the kernel gives no randomness")?;
     let all_memory_locked = lock_all_memory()?;
     let landlock = landlock().is_ok_and(|status| status != RulesetStatus::NotEnforced);
