@@ -46,17 +46,18 @@ pub enum BadSecret {
 
 /// A validator's secret key: erased when dropped, never shown, never copied.
 ///
-/// Outside this crate it can only be sealed, asked for its public key, or exported with [`Self::expose_hex`].
-pub struct SecretKey(blst_scalar);
+/// Outside this crate it can only be sealed, asked for its public key, or exported with [`Self::expose_hex`]. It is
+/// boxed, as a move would leave a copy in every list, channel and task that it passes.
+pub struct SecretKey(Box<blst_scalar>);
 
 impl SecretKey {
     /// Takes a secret in its usual form, 32 bytes big-endian. The caller erases its own copy.
     pub fn from_bytes(bytes: &[u8; 32]) -> Result<Self, BadSecret> {
-        let mut scalar = blst_scalar::default();
+        let mut scalar = Box::<blst_scalar>::default();
         scalar.b.copy_from_slice(bytes);
         scalar.b.reverse();
         // SAFETY: `scalar` is a live, initialised `blst_scalar`; the call only reads its 32 bytes.
-        if unsafe { blst_sk_check(&scalar) } {
+        if unsafe { blst_sk_check(&raw const *scalar) } {
             return Ok(Self(scalar));
         }
         let any = bytes.iter().fold(0, |any, byte| any | byte);
@@ -71,7 +72,7 @@ impl SecretKey {
         // SAFETY: a null `out` is allowed (blst tests for it); `point` and `self.0` are live and initialised, and
         // `bytes` has the 48 bytes that a compressed G1 point takes.
         unsafe {
-            blst_sk_to_pk2_in_g1(ptr::null_mut(), &mut point, &self.0);
+            blst_sk_to_pk2_in_g1(ptr::null_mut(), &mut point, &raw const *self.0);
             blst_p1_affine_compress(bytes.as_mut_ptr(), &point);
         }
         PublicKey(bytes)
@@ -107,7 +108,7 @@ impl SecretKey {
 
     /// The inverse of [`Self::scalar`], for bytes that were checked when they were stored.
     pub(crate) fn from_scalar(bytes: &[u8; 32]) -> Self {
-        let mut scalar = blst_scalar::default();
+        let mut scalar = Box::<blst_scalar>::default();
         scalar.b.copy_from_slice(bytes);
         Self(scalar)
     }
@@ -131,9 +132,9 @@ impl SecretKey {
 
     /// A little-endian number of 32 bytes modulo the group order; `None` if that is zero.
     pub(crate) fn reduced(bytes: &[u8; 32]) -> Option<Self> {
-        let mut scalar = blst_scalar::default();
+        let mut scalar = Box::<blst_scalar>::default();
         // SAFETY: `scalar` is live and initialised; the call reads exactly the 32 bytes that `bytes` has.
-        let usable = unsafe { blst_scalar_from_le_bytes(&mut scalar, bytes.as_ptr(), bytes.len()) };
+        let usable = unsafe { blst_scalar_from_le_bytes(&raw mut *scalar, bytes.as_ptr(), bytes.len()) };
         usable.then_some(Self(scalar))
     }
 }
@@ -188,7 +189,7 @@ pub(crate) fn sign_by_table(secrets: &[SecretKey], table: &Table) -> Vec<Signatu
 fn multiply(secret: &SecretKey, root: &HashedRoot) -> blst_p2_affine {
     let mut point = blst_p2_affine::default();
     // SAFETY: a null `out` is allowed (blst tests for it); `point`, `root.0` and `secret.0` are live and initialised.
-    unsafe { blst_sign_pk2_in_g1(ptr::null_mut(), &mut point, &root.0, &secret.0) };
+    unsafe { blst_sign_pk2_in_g1(ptr::null_mut(), &mut point, &root.0, &raw const *secret.0) };
     point
 }
 

@@ -7,6 +7,7 @@ use super::error::KeystoreError;
 use super::memory_limit::{InsufficientMemory, MemoryLimit, SPARE_BYTES};
 use super::{Keystore, Password, Payload};
 use crate::bls::SecretKey;
+use crate::memory::scrubbed;
 use crate::secret_file::SecretVariant;
 use std::fmt;
 use std::num::NonZeroUsize;
@@ -107,7 +108,7 @@ impl DecryptPool {
         let share = self.admit(keystore.memory_bytes()).await?;
         let running = self.fit(keystore.memory_bytes()).await.map_err(KeystoreError::InsufficientMemory)?;
         let done = tokio::task::spawn_blocking(move || {
-            let result = work(&keystore);
+            let result = scrubbed(|| work(&keystore));
             if running.bytes > 0 {
                 tokio::spawn(release_freed_memory());
             }
