@@ -58,6 +58,11 @@ impl Needles {
         }
     }
 
+    /// Adds a key that is searched for in memory, by halves: an allocator overwrites the start of a freed block.
+    pub fn add_halves(&mut self, name: &str, secret: &[u8; 32]) {
+        secret.chunks(16).for_each(|half| self.add_bytes(name, half));
+    }
+
     /// Adds a text secret: a password, a token, a mnemonic. Panics if it is short enough to match by accident.
     pub fn add_text(&mut self, name: &str, secret: &str) {
         self.add(format!("{name}, text"), secret.as_bytes());

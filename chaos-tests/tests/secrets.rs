@@ -2,22 +2,34 @@
 //!
 //! Everything that the run used is searched for, in every form, in every file of the cluster, in every answer, in what
 //! the commands printed and in the metrics. What may hold a secret is named in one place: [`may_hold`].
+//!
+//! With a keyholder, no key is in the memory of the node either.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr, reason = "tests")]
 #![allow(clippy::print_stdout, reason = "tests")]
 
 #[path = "common/bench.rs"]
 mod bench;
+#[path = "common/harness.rs"]
+mod harness;
+#[path = "common/image.rs"]
+mod image;
+#[path = "common/keyholder.rs"]
+mod keyholder;
 
+use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use bench::Bench;
-use consigner_chaos::cluster::Setup;
 use consigner_chaos::cluster::ports::Turn;
+use consigner_chaos::cluster::{Setup, process};
+use consigner_chaos::fleet::NodeConfig;
 use consigner_chaos::keymanager::{KEYSTORES, KeyManager, LockedKey};
 use consigner_chaos::secrecy::{Finding, Needles};
 use consigner_chaos::storm::Steady;
-use consigner_keys::{Keystore, Password, SecretKey};
+use consigner_keys::{Keystore, MasterKey, Password, SecretKey};
 use consigner_rules::PublicKey;
+use harness::{Harness, until};
 use http::Method;
-use serde_json::json;
+use rustix::process::Signal;
+use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
@@ -43,6 +55,9 @@ const SIGNED_MIN: usize = 150;
 /// A loaded machine with debug binaries that log every step.
 const DEADLINE: Duration = Duration::from_secs(120);
 
+/// A data key under a key file: version, fingerprint, cluster id, nonce, key and tag.
+const WRAPPED_BYTES: usize = 85;
+
 /// Makes secrets and remembers all of them.
 struct Vault {
     needles: Needles,
@@ -50,15 +65,9 @@ struct Vault {
 
 impl Vault {
     fn key(&mut self, name: &str) -> (SecretKey, String) {
-        loop {
-            let mut bytes = random();
-            // Below the order of the group, which begins with 0x73.
-            bytes[0] &= 0x3f;
-            if let Ok(secret) = SecretKey::from_bytes(&bytes) {
-                self.needles.add_bytes(name, &bytes);
-                return (secret, hex::encode(bytes));
-            }
-        }
+        let (secret, bytes) = random_key();
+        self.needles.add_bytes(name, &bytes);
+        (secret, hex::encode(bytes))
     }
 
     fn text(&mut self, name: &str) -> String {
@@ -66,6 +75,13 @@ impl Vault {
         self.needles.add_text(name, &text);
         text
     }
+}
+
+fn random_key() -> (SecretKey, [u8; 32]) {
+    let mut bytes = random();
+    // Below the order of the group, which begins with 0x73.
+    bytes[0] &= 0x3f;
+    (SecretKey::from_bytes(&bytes).unwrap(), bytes)
 }
 
 fn random() -> [u8; 32] {
@@ -348,4 +364,113 @@ fn equals_can_look_into(pid: u32) -> bool {
         command
     };
     command.output().is_ok_and(|output| output.status.success())
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
+    let mut harness = Harness::idle(1, &[1], "").await;
+    let mut needles = Needles::default();
+    let [imported, in_directory] = ["imported key", "key of the directory"].map(|name| {
+        let (secret, bytes) = random_key();
+        needles.add_halves(name, &bytes);
+        LockedKey::new(&secret, "a password").unwrap()
+    });
+    let keys = [imported.validator, in_directory.validator];
+    std::fs::create_dir(harness.shelf("keystores")).unwrap();
+    private_file(&harness.shelf("keystores"), "keystore-1.json", &in_directory.keystore);
+    private_file(harness.fleet.dir(), "password", &in_directory.password);
+    let with_source = |config: NodeConfig| {
+        config.with_keys("source: {keystores-path: ../keystores, keystores-password-file: ../password}")
+    };
+    let with_keyholder = with_source(keyholder::config(&harness, 1, "child"));
+    harness.form(std::slice::from_ref(&with_keyholder)).await;
+    KeyManager::new(harness.recorder.clone()).import(1, &[imported], None).await.unwrap();
+    sign_with_all(&harness, &keys, 0).await;
+
+    let node = harness.node(1).pid();
+    let first = match image_of(&harness, node).await {
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+            return eprintln!("SKIPPED: the memory of a node can be read only with CAP_SYS_PTRACE: {error}");
+        }
+        image => image.unwrap(),
+    };
+    let master_key = std::fs::read_to_string(harness.shelf(SEALING_KEY)).unwrap();
+    let master_key = hex::decode(master_key.trim()).unwrap().try_into().unwrap();
+    needles.add_halves("master key", &master_key);
+    data_keys(&harness, &master_key, &first).await.iter().for_each(|key| needles.add_halves("data key", key));
+    let none = BTreeSet::new();
+    assert_eq!(find(&needles, &first), none, "after the imports");
+
+    harness.kill(1).await;
+    harness.start_at(&with_keyholder);
+    harness.until_ready(&[1]).await;
+    let node = harness.node(1).pid();
+    let held_by = async |harness: &Harness, pid| find(&needles, &image_of(harness, pid).await.unwrap());
+    assert_eq!(held_by(&harness, node).await, none, "after a restart");
+    sign_with_all(&harness, &keys, 1).await;
+    assert_eq!(held_by(&harness, node).await, none, "after signing");
+    let child = keyholder::child(&mut harness, 1).await;
+    let in_keyholder = held_by(&harness, child).await;
+    keyholder::signal(&harness, child, Signal::KILL);
+    keyholder::until_replaced(&mut harness, 1, child).await;
+    sign_with_all(&harness, &keys, 2).await;
+    assert_eq!(held_by(&harness, node).await, none, "after a restart of the keyholder");
+
+    // The controls: the search finds the keys where they are.
+    harness.kill(1).await;
+    harness.start_at(&with_source(harness.node_config(1)));
+    harness.until_ready(&[1]).await;
+    let node = harness.node(1).pid();
+    for found in [in_keyholder, held_by(&harness, node).await] {
+        let names: BTreeSet<&str> = found.iter().filter_map(|finding| finding.what.split(',').next()).collect();
+        let names: BTreeSet<&str> = names.iter().map(|name| name.trim_end_matches(" reversed")).collect();
+        assert_eq!(names, ["data key", "imported key", "key of the directory", "master key"].into());
+    }
+}
+
+/// Waits until each key has signed. `step` rises from call to call.
+async fn sign_with_all(harness: &Harness, keys: &[PublicKey], step: u64) {
+    let since = harness.now();
+    let epoch = harness.chain.modern_epoch() + step * 10_000;
+    let load = Steady::start(&harness.recorder, &harness.chain, keys, &[1], epoch);
+    let signed = |key| harness.recorder.history().answers_of(1, key, since).iter().filter(|one| one.is_ok()).count();
+    until("signatures of each key", async || keys.iter().all(|key| signed(key) >= 5)).await;
+    load.stop().await;
+}
+
+/// Stops the process meanwhile, so that no secret moves from what is not read yet to what is.
+async fn image_of(harness: &Harness, pid: u32) -> std::io::Result<image::Image> {
+    let signal = |signal| process::signal(pid, harness.fleet.dir(), signal).unwrap();
+    signal(Signal::STOP);
+    until("all threads to stop", async || image::is_stopped(pid)).await;
+    let image = image::of(pid);
+    signal(Signal::CONT);
+    image
+}
+
+fn find(needles: &Needles, image: &image::Image) -> BTreeSet<Finding> {
+    image.iter().flat_map(|(mapping, bytes)| needles.find(mapping, bytes)).collect()
+}
+
+/// Opens the cluster's data keys. No answer has their wrapped form, so that comes from the image of a node.
+async fn data_keys(harness: &Harness, master_key: &[u8; 32], image: &image::Image) -> Vec<[u8; 32]> {
+    let config = harness.node_config(1);
+    let listed = harness.recorder.look(&config.api_url(), "/admin/v1/keys/data-keys").await.unwrap();
+    let listed: Value = serde_json::from_slice(&listed.body).unwrap();
+    let fingerprint = MasterKey::from_key_file(&harness.shelf(SEALING_KEY)).unwrap().fingerprint();
+    let header = [&[1][..], &fingerprint, &hex::decode(&config.cluster_id).unwrap()].concat();
+    let cipher = LessSafeKey::new(UnboundKey::new(&AES_256_GCM, master_key).unwrap());
+    let open = |record: &[u8], context: &[u8]| {
+        let (nonce, sealed) = record.strip_prefix(&header[..])?.split_first_chunk()?;
+        let mut sealed = sealed.to_vec();
+        let opened = cipher.open_in_place(Nonce::assume_unique_for_key(*nonce), Aad::from(context), &mut sealed);
+        <[u8; 32]>::try_from(&*opened.ok()?).ok()
+    };
+    let secret = |listed: &Value| {
+        let context =
+            [b"consigner data key", &header[..], &hex::decode(listed["id"].as_str().unwrap()).unwrap()].concat();
+        let mut records = image.iter().flat_map(|(_, bytes)| bytes.windows(WRAPPED_BYTES));
+        records.find_map(|record| open(record, &context)).expect("no wrapped data key")
+    };
+    listed["data"].as_array().unwrap().iter().map(secret).collect()
 }
