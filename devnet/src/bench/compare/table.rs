@@ -120,9 +120,11 @@ impl Column {
         }
     }
 
+    /// `None` if no validator has attested in so few slots.
     fn over(&self, other: &Self) -> Option<Ratios> {
         Some(Ratios {
-            p99_ratio: self.attestation.as_ref()?.p99_us as f64 / other.attestation.as_ref()?.p99_us as f64,
+            p99_ratio: self.attestation.as_ref()?.p99_us as f64
+                / other.attestation.as_ref().filter(|duty| duty.count > 0)?.p99_us as f64,
             median_slot_p99_ratio: self.median_slot_p99_us / other.median_slot_p99_us,
             cpu_ratio: self.cpu_us_per_attestation / other.cpu_us_per_attestation,
         })
