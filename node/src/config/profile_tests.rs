@@ -71,7 +71,7 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
             "key: |\n  -----BEGIN PRIVATE KEY-----\n  c2VjcmV0\n",
             "key: holds PEM text; put that into a file and give its path",
         ),
-        ("CONSIGNER_CA=a", "a profile is YAML with the keys endpoint, ca, cert, key, members"),
+        ("CONSIGNER_CA=a", "a profile is YAML with the keys endpoint, ca, cert, key, members, pcr0, pcr8, root-ca"),
         ("members: [\"1,a\"]", "profile.yaml:1: members: \"1,a\": PEER-HOST:PORT is missing"),
     ] {
         let home = home(&[("profile.yaml", text)]);
