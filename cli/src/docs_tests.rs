@@ -66,7 +66,7 @@ fn the_commands_in_the_examples_are_understood() {
         if page.extension().is_none_or(|extension| extension != "md") {
             continue;
         }
-        let text = std::fs::read_to_string(&page).unwrap().replace("\\\n", " ");
+        let text = std::fs::read_to_string(&page).unwrap().replace("\\\n", " ").replace("\"$PCR0\"", &"a0".repeat(48));
         let examples = text.split("```sh\n# example").skip(1).map(|rest| rest.split_once("```").unwrap().0);
         for line in examples.flat_map(str::lines).filter(|line| line.starts_with("consigner ")) {
             let words = line.split_whitespace().take_while(|word| *word != "#").map(Into::into).collect();
