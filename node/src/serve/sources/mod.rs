@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::sync::Notify;
 
-/// How often to check whether the cluster has its identity; before that it takes no keys.
+/// How often to check whether the cluster has its identity and the node its keyholder; before that no key is taken.
 const POLL_CLUSTER: Duration = Duration::from_millis(100);
 
 /// The sources of a node.
@@ -62,7 +62,7 @@ impl Sources {
         if self.is_empty() {
             return std::future::pending().await;
         }
-        while !self.cluster.read(|state| state.identity().is_some()) {
+        while !self.cluster.read(|state| state.identity().is_some()) || self.key_loader.keyholder_trouble().is_some() {
             tokio::time::sleep(POLL_CLUSTER).await;
         }
         loop {
