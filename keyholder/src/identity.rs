@@ -9,6 +9,7 @@ use consigner_base::error::Result;
 use consigner_base::time::now_ms;
 use consigner_keys::keyholder::{Identity, ParcelKey, Recipient, Refusal};
 use consigner_rules::Root;
+use consigner_rules::primitives::decode_fixed;
 
 /// The keys that a keyholder makes at its start.
 pub(crate) struct OwnKeys {
@@ -63,7 +64,8 @@ impl Enclave {
         attestation::read_unverified(&signed).map_err(|_| Refusal::NoAttestation)
     }
 
-    /// The key of another enclave, if that has the same image or the same signer. Blocks on the security module.
+    /// The key of another enclave, if that has the signer in the settings, or without one the same image. Blocks on the
+    /// security module.
     ///
     /// It must have the same settings too. An image that the signer made for another master key, such as one that has
     /// leaked, would reseal the keys under that.
@@ -72,7 +74,11 @@ impl Enclave {
         let verify = |pcr0, pcr8| {
             attestation::verify(signed, &Expected { root: self.root.clone(), pcr0, pcr8 }, None, own.timestamp_ms)
         };
-        let document = verify(vec![own.pcr0], None).or_else(|_| verify(Vec::new(), Some(own.pcr8))).map_err(refusal)?;
+        let document = match settings.signer.as_deref().and_then(|signer| decode_fixed(signer).ok()) {
+            Some(signer) => verify(Vec::new(), Some(signer)),
+            None => verify(vec![own.pcr0], None),
+        };
+        let document = document.map_err(refusal)?;
         let sibling = Identity::from_user_data(&document.user_data).ok_or(Refusal::UntrustedDocument)?;
         if sibling.settings == settings.digest() { Ok(sibling.recipient) } else { Err(Refusal::OtherSettings) }
     }

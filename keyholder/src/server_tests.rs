@@ -259,11 +259,15 @@ async fn a_node_does_not_believe_a_relay_with_a_true_document() {
 }
 
 #[tokio::test]
-async fn secrets_go_only_to_an_enclave_of_the_same_image_or_signer() {
+async fn secrets_go_only_to_the_signer_that_the_image_names_or_to_the_same_image() {
+    use Refusal::{DebugEnclave, OldDocument, OtherSettings, UntrustedDocument, WrongMeasurement};
     let root = TestRoot::new().unwrap();
-    let settings = Settings { root_ca: Some(root.pem()), ..Settings::default() };
+    let foreign_root = TestRoot::new().unwrap();
+    let unsigned = Settings { root_ca: Some(root.pem()), ..Settings::default() };
+    let signed = Settings { signer: Some(hex::encode([8; 48])), ..unsigned.clone() };
+    let for_leaked_key = Settings { key_file_digest: Some(new_master_key().digest()), ..signed.clone() };
     let receiver = consigner_keys::keyholder::ParcelKey::generate().unwrap();
-    let document_with = |settings: &Settings, root: &TestRoot, pcr0: u8, pcr8: u8, clock_offset_ms| {
+    let document = |settings: &Settings, root: &TestRoot, [pcr0, pcr8]: [u8; 2], clock_offset_ms| {
         let user_data = [[0; 32], receiver.recipient().0.0, [0; 32], settings.digest().0].concat();
         let dir = tempfile::tempdir().unwrap();
         let nsm = TestNsm::new(root, [pcr0; 48], [pcr8; 48]).unwrap();
@@ -271,34 +275,23 @@ async fn secrets_go_only_to_an_enclave_of_the_same_image_or_signer() {
         let _serving = nsm.serve(&dir.path().join("nsm")).unwrap();
         Nsm::open(&dir.path().join("nsm")).unwrap().attest(&[1], &user_data, &[1]).unwrap()
     };
-    let document = |root, pcr0, pcr8, clock_offset_ms| document_with(&settings, root, pcr0, pcr8, clock_offset_ms);
-    let leaked = Settings { key_file_digest: Some(new_master_key().digest()), ..settings.clone() };
-    let foreign_root = TestRoot::new().unwrap();
+    let asking_the_signed = vec![
+        (document(&signed, &root, [2, 8], 0), None),
+        (document(&signed, &root, [2, 6], 0), Some(WrongMeasurement)),
+        (document(&for_leaked_key, &root, [2, 8], 0), Some(OtherSettings)),
+    ];
+    let asking_the_unsigned = vec![
+        (document(&unsigned, &root, [1, 0], 0), None),
+        (document(&unsigned, &root, [2, 0], 0), Some(WrongMeasurement)),
+        (document(&unsigned, &root, [2, 6], 0), Some(WrongMeasurement)),
+        (document(&unsigned, &root, [0, 0], 0), Some(DebugEnclave)),
+        (document(&unsigned, &root, [1, 0], -600_000), Some(OldDocument)),
+        (document(&unsigned, &foreign_root, [1, 0], 0), Some(UntrustedDocument)),
+    ];
     let master_key = new_master_key();
-    for (own_pcr8, askers, image) in [
-        (
-            8,
-            vec![
-                (document(&root, 1, 0, 0), None),
-                (document(&root, 2, 8, 0), None),
-                (document_with(&leaked, &root, 2, 8, 0), Some(Refusal::OtherSettings)),
-            ],
-            "signed",
-        ),
-        (
-            0,
-            vec![
-                (document(&root, 1, 0, 0), None),
-                (document(&root, 2, 0, 0), Some(Refusal::WrongMeasurement)),
-                (document(&root, 2, 8, 0), Some(Refusal::WrongMeasurement)),
-                (document(&root, 0, 0, 0), Some(Refusal::DebugEnclave)),
-                (document(&root, 1, 0, -600_000), Some(Refusal::OldDocument)),
-                (document(&foreign_root, 1, 0, 0), Some(Refusal::UntrustedDocument)),
-            ],
-            "unsigned",
-        ),
-    ] {
-        let running = Running::start(settings.clone(), Some(TestNsm::new(&root, [1; 48], [own_pcr8; 48]).unwrap()));
+    for (settings, askers) in [(signed, asking_the_signed), (unsigned, asking_the_unsigned)] {
+        // The host has signed the giver's image anew, as signer 6.
+        let running = Running::start(settings, Some(TestNsm::new(&root, [1; 48], [6; 48]).unwrap()));
         let giver = running.connect().await;
         unlock(&giver, &master_key).await;
         for (number, (document, refusal)) in askers.into_iter().enumerate() {
@@ -307,7 +300,7 @@ async fn secrets_go_only_to_an_enclave_of_the_same_image_or_signer() {
                     let opened = receiver.open_master_key(&secrets.master_keys[0]).unwrap();
                     assert_eq!(opened.digest(), master_key.digest());
                 }
-                (answer, refusal) => assert_eq!(answer.err(), refusal.map(Into::into), "{image} {number}"),
+                (answer, refusal) => assert_eq!(answer.err(), refusal.map(Into::into), "{number}"),
             }
         }
     }

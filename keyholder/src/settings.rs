@@ -21,6 +21,9 @@ pub struct Settings {
     pub kms_key: Option<String>,
     /// The CAs of KMS, PEM.
     pub kms_ca: Option<String>,
+    /// PCR8 of the images that it hands its secrets to, in hexadecimal. Its own PCR8 would not do: a host can sign the
+    /// same image anew.
+    pub signer: Option<String>,
     /// The root of other enclaves' attestation documents, PEM; AWS's if not set.
     pub root_ca: Option<String>,
 }

@@ -6,7 +6,7 @@ use clap::{ArgGroup, Args};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, pem, time};
 use consigner_keyholder::Settings;
-use consigner_keyholder::image::{AMAZON_ROOTS, Contents, Measurements, Part, Signer, to_pem};
+use consigner_keyholder::image::{AMAZON_ROOTS, Contents, Measurements, Part, Signer, measure_signer, to_pem};
 use consigner_keys::MasterKey;
 use consigner_keys::remote::KeyArn;
 use consigner_net::tls::CertificateInfo;
@@ -37,10 +37,10 @@ pub(super) struct ImageArgs {
     /// The master key is this key file; only its digest goes into the image
     #[arg(long, value_name = "FILE", group = "master")]
     key_file: Option<PathBuf>,
-    /// Sign the image with this certificate, which gives PCR8
-    #[arg(long, value_name = "FILE", requires = "signing_key")]
+    /// Certificate of the signer: gives PCR8, and the enclave hands its keys to other images of this signer
+    #[arg(long, value_name = "FILE")]
     signing_certificate: Option<PathBuf>,
-    /// The P-384 key of that certificate
+    /// Its P-384 key; without it the image is not signed, but has the same PCR0
     #[arg(long, value_name = "FILE", requires = "signing_certificate")]
     signing_key: Option<PathBuf>,
     /// The root CA of other enclaves' attestation documents, as PEM [default: AWS's]
@@ -129,7 +129,9 @@ fn settings(args: &ImageArgs) -> Result<Settings> {
         [root] => Ok(to_pem(root)),
         all => bail!("{} holds {} certificates: name a file with only the root", path.display(), all.len()),
     });
+    let signers = args.signing_certificate.as_deref().map(pem::certificates).transpose()?.unwrap_or_default();
     Ok(Settings {
+        signer: signers.first().map(|certificate| hex::encode(measure_signer(certificate))),
         key_file_digest,
         kms_key: args.kms_key.clone(),
         kms_ca: args.kms_key.is_some().then_some(kms_ca),

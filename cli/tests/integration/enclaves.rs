@@ -46,7 +46,12 @@ impl Lab {
         let root = TestRoot::new().unwrap();
         std::fs::write(dir.path().join("root.pem"), root.pem()).unwrap();
         let key_file_digest = Some(MasterKey::from_key_file(&dir.path().join("sealing.key")).unwrap().digest());
-        let settings = Settings { key_file_digest, root_ca: Some(root.pem()), ..Settings::default() };
+        let settings = Settings {
+            key_file_digest,
+            signer: Some(hex::encode(SIGNER)),
+            root_ca: Some(root.pem()),
+            ..Settings::default()
+        };
         std::fs::write(dir.path().join("settings.json"), serde_json::to_vec(&settings).unwrap()).unwrap();
         let deployment = common::deployment(dir.path());
         let Deployment { ca, client_cert: cert, client_key: key, .. } = deployment.clone();

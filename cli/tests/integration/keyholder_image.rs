@@ -58,7 +58,11 @@ fn an_image_names_its_master_key_and_holds_no_secret() {
 
     let (_, json) = image(dir, "--key-file sealing.key --signing-certificate valid.pem --signing-key valid.pem --json");
     let json: Value = serde_json::from_str(&json).unwrap();
-    assert!(text.contains(&format!("PCR0 {}\n", json["pcr0"].as_str().unwrap())), "a signature changes no PCR0");
+    assert_eq!(settings(dir)["signer"], json["pcr8"]);
+    let pcr0 = format!("PCR0 {}\n", json["pcr0"].as_str().unwrap());
+    assert!(!text.contains(&pcr0), "the signer is measured");
+    let (_, rebuilt) = image(dir, "--key-file sealing.key --signing-certificate valid.pem");
+    assert!(rebuilt.contains(&pcr0) && rebuilt.contains("PCR8 none"), "anybody can check PCR0: {rebuilt}");
     assert_eq!(json["pcr8"].as_str().unwrap().len(), 96);
     assert!(json["certificate_expires"].as_str().unwrap().starts_with("2100-01-01"));
 

@@ -49,7 +49,7 @@ pub(super) fn write(
         pcr0: measure(&[kernel, command_line, first, second]),
         pcr1: measure(&[kernel, command_line, first]),
         pcr2: measure(&[second]),
-        pcr8: signer.map(|signer| measure(&[signer.certificate()])),
+        pcr8: signer.map(|signer| measure_signer(signer.certificate())),
     };
     let metadata = metadata();
     let signature = signer.map(|signer| signer.sign(&measurements.pcr0)).transpose()?;
@@ -82,6 +82,12 @@ pub(super) fn write(
     checksum.update(&header);
     checksum.update(&body);
     Ok(([&header[..], &checksum.finalize().to_be_bytes(), &body].concat(), measurements))
+}
+
+/// PCR8 of the images that are signed with this certificate.
+#[must_use]
+pub fn measure_signer(certificate: &[u8]) -> Pcr {
+    measure(&[certificate])
 }
 
 /// A register of zeros, extended by the digest of the parts.

@@ -5,7 +5,7 @@ mod parts;
 mod ramdisk;
 mod signature;
 
-pub use eif::Measurements;
+pub use eif::{Measurements, measure_signer};
 pub use parts::Part;
 pub use ramdisk::Ramdisk;
 pub use signature::{Signer, to_pem};

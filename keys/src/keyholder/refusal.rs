@@ -54,9 +54,11 @@ pub enum Refusal {
     OldDocument,
     #[error("no keys for a debug enclave, whose memory its host can read")]
     DebugEnclave,
-    #[error("no keys for an enclave that has neither the same image (PCR0) nor the same signer (PCR8)")]
+    #[error(
+        "no keys for an enclave of another signer (PCR8) than the image names, or without one, of another image (PCR0)"
+    )]
     WrongMeasurement,
-    #[error("no keys for an enclave whose image names another master key or other CAs; unlock it, or let it ask KMS")]
+    #[error("no keys for an enclave whose image names another master key, signer or CA; unlock it, or let it ask KMS")]
     OtherSettings,
     #[error("the keyholder has no random bytes, or a data key has sealed as many keys as it may")]
     Failed,
