@@ -41,9 +41,16 @@ impl EnclaveArgs {
         Ok(self.flags().or(if access.profile.is_some() { profile.or(environment) } else { environment.or(profile) }))
     }
 
-    /// The judge for [`Self::measurements`].
+    /// The judge for a command that sends secrets.
     pub fn trust(&self, access: &AccessArgs) -> CommandResult<Trust> {
-        Trust::new(&self.measurements(access)?)
+        let measurements = self.measurements(access)?;
+        if measurements.pcr8.is_some() && measurements.pcr0.is_empty() {
+            return Err(usage(
+                "PCR8 alone would also accept the signer's older images, and those for other master keys; name the \
+                 image with --pcr0",
+            ));
+        }
+        Trust::new(&measurements)
     }
 }
 
@@ -123,7 +130,7 @@ impl std::fmt::Display for Doubt {
             Self::Unnamed(document) => write!(
                 formatter,
                 "its keyholder shows an attestation document with {}, and no measurement is named; compare that with what \
-                 `consigner keyholder image` prints for your image, and name it with --pcr0, or its signer with --pcr8",
+                 `consigner keyholder image` prints for your image, and name it with --pcr0",
                 measured(document)
             ),
             Self::Distrusted(why) => why.fmt(formatter),

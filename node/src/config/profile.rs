@@ -57,15 +57,20 @@ impl Profile {
         if named.is_none() {
             self.fill_from_environment(env)?;
         }
-        // A command that gives all values must work even if the user's profile is broken.
-        if named.is_none() && self.missing().is_empty() {
-            return Ok(self);
-        }
         let file = match named.map(Path::to_owned).or_else(|| variable(env, PROFILE).map(PathBuf::from)) {
             Some(named) => Some(find(named, env)),
             None => directory(env).map(|dir| dir.join(DEFAULT_FILE)).filter(|file| use_default && file.exists()),
         };
         let Some(file) = file else { return Ok(self) };
+        // A command that gives all values must work even if the user's profile is broken. But it must not send secrets
+        // to any node of a cluster whose profile names an enclave.
+        if named.is_none() && self.missing().is_empty() {
+            let is_meant = |profile: &Self| {
+                variable(env, PROFILE).is_some() || profile.endpoints.iter().any(|url| self.endpoints.contains(url))
+            };
+            let enclave = Self::read(&file, env).ok().filter(is_meant).unwrap_or_default().enclave;
+            return Ok(Self { enclave, ..self });
+        }
         let Self { endpoints, ca, cert, key, members, enclave } = Self::read(&file, env)?;
         let endpoints = if self.endpoints.is_empty() { endpoints } else { self.endpoints };
         Ok(Self { endpoints, ca: self.ca.or(ca), cert: self.cert.or(cert), key: self.key.or(key), members, enclave })

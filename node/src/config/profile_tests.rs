@@ -46,6 +46,17 @@ fn flags_beat_the_environment_which_beats_the_profile() {
 }
 
 #[test]
+fn a_complete_command_keeps_the_enclave_of_its_cluster() {
+    let text = format!("{WHOLE}\npcr0: {}", "ab".repeat(48));
+    let home = home(&[("profile.yaml", &text), ("main.yaml", &text)]);
+    for (endpoint, profile, images) in [("b:2", "", 1), ("other:1", "main", 1), ("other:1", "", 0)] {
+        let set = [(ENDPOINT, endpoint), (CA, "a"), (CERT, "b"), (KEY, "c"), (PROFILE, profile)];
+        let found = completed(home.path(), Profile::default(), None, &set).unwrap();
+        assert_eq!(found.enclave.pcr0.len(), images, "{endpoint} {profile}");
+    }
+}
+
+#[test]
 fn a_named_profile_takes_the_place_of_the_default() {
     let home = home(&[("profile.yaml", WHOLE), ("hoodi.yaml", "endpoint: h:1"), ("main.yaml", "endpoint: m:1")]);
     let found = |named, set: &[_]| completed(home.path(), Profile::default(), named, set);

@@ -133,9 +133,11 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
 
     let device = site.start_keyholder(1, Some(IMAGE)).await.unwrap();
     fails(&site, &["--pcr0", &other, "--root-ca", &root], &format!("PCR0 is {pcr0}"));
-    fails(&site, &["--pcr8", &other, "--root-ca", &root], &format!("PCR8 is {pcr8}"));
+    fails(&site, &["--pcr0", &pcr0, "--pcr8", &other, "--root-ca", &root], &format!("PCR8 is {pcr8}"));
     fails(&site, &["--pcr0", &pcr0], "trusted root CA");
     refused(&site, &seen, &[], &format!("PCR0 {pcr0} and PCR8 {pcr8}, and no measurement is named"));
+    let (code, _, said) = site.run(&[site.url(1)], &[&unlock[..], &["--pcr8", &pcr8, "--root-ca", &root]].concat());
+    assert!(code == 2 && said.contains("PCR8 alone"), "{code}: {said}");
     refused(&site, &earlier, &named, "has no keyholder");
     device.set_clock_offset_ms(-3_600_000);
     fails(&site, &named, "s old");
@@ -148,9 +150,9 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
     let access = "ca: certs/ca.pem\ncert: certs/admin.pem\nkey: certs/admin-key.pem";
     let plain = site.write("plain.yaml", &format!("endpoint: {}\n{access}\n", site.url(1)));
     let strict = site.write("strict.yaml", &format!("endpoint: {}\n{access}\npcr0: [{other}, {pcr0}]\n", site.url(1)));
-    for (profile, variable) in [(&plain, pcr8.as_str()), (&strict, "")] {
+    for (profile, variable) in [(&plain, pcr0.as_str()), (&strict, "")] {
         let ended =
-            consigner().args(import).args(["--profile", profile]).env("CONSIGNER_PCR8", variable).output().unwrap();
+            consigner().args(import).args(["--profile", profile]).env("CONSIGNER_PCR0", variable).output().unwrap();
         assert!(String::from_utf8_lossy(&ended.stderr).contains("no attestation document"), "{ended:?}");
     }
     let password = site.write("password", "a long enough password");
