@@ -95,7 +95,8 @@ fn weaknesses_of(status: &KeyholderStatus, is_enclave: bool) -> Vec<Verdict> {
         (!status.memory_locked).then(|| {
             Verdict::warn("its memory is not locked, so keys may reach swap", "raise its LimitMEMLOCK (ulimit -l)")
         }),
-        (!status.landlock).then(|| {
+        // An enclave has no files to protect, and the kernel that AWS ships has no Landlock.
+        (!status.landlock && !is_enclave).then(|| {
             Verdict::warn("its kernel has no Landlock, only seccomp", "run it on Linux 5.13 or later, with Landlock on")
         }),
     ];
@@ -123,10 +124,14 @@ mod tests {
         let with_file = KeyholderStatus { node_has_master_key: true, ..sound.clone() };
         assert_eq!(weaknesses_of(&sound, true), []);
         assert_eq!(weaknesses_of(&with_file, false), []);
+        let old_kernel = KeyholderStatus { landlock: false, ..sound.clone() };
+        assert_eq!(weaknesses_of(&old_kernel, true), []);
+        assert!(
+            matches!(&weaknesses_of(&old_kernel, false)[..], [one] if one.status == Warn && one.reason.contains("Landlock"))
+        );
         for (status, expected, words) in [
             (with_file, Warn, "key file"),
             (KeyholderStatus { memory_locked: false, ..sound.clone() }, Warn, "not locked"),
-            (KeyholderStatus { landlock: false, ..sound.clone() }, Warn, "Landlock"),
             (KeyholderStatus { why_closed: Some("2 keys wait".to_owned()), ..sound }, Fail, "2 keys wait"),
         ] {
             let found = weaknesses_of(&status, true);
