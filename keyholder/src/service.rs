@@ -124,9 +124,14 @@ impl Service {
                 Ok(Answer::Done)
             }
             Request::Hold(keys) => Ok(Answer::NotHeld(scrubbed(|| self.hold(&keys)))),
+            Request::MaySeal(id) => {
+                Ok(Answer::Whether(lock(&self.data_keys).for_sealing(&id).err() != Some(Refusal::ForeignMasterKey)))
+            }
             Request::Seal(data_key, public_key, parcel) => scrubbed(|| self.seal(&data_key, public_key, &parcel)),
             Request::Reseal(to, sealed) => scrubbed(|| self.reseal(&to, &sealed)),
-            Request::NamesKmsKey(key) => Ok(Answer::Named(self.shared.kms.as_ref().is_some_and(|kms| kms.names(&key)))),
+            Request::NamesKmsKey(key) => {
+                Ok(Answer::Whether(self.shared.kms.as_ref().is_some_and(|kms| kms.names(&key))))
+            }
             Request::CallKms(request) => {
                 let begin = move |kms: &Kms, own: &Enclave| Ok(kms.begin(&request, own.own_document()?.timestamp_ms)?);
                 blocking(move || self.with_kms(begin)).await

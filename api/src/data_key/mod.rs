@@ -92,7 +92,11 @@ pub(crate) async fn current_data_key(cluster: &Cluster, key_loader: &Arc<KeyLoad
 /// Why [`current_data_key`] would fail, as far as can be told without changing anything.
 pub(crate) async fn objection(cluster: &Cluster, key_loader: &KeyLoader) -> Option<String> {
     let seen = survey(cluster, key_loader).await;
-    (seen.best().is_none() && !seen.wants_new()).then(|| seen.refusal(None))
+    match seen.best() {
+        _ if seen.wants_new() => None,
+        Some(best) => key_loader.refuses_to_seal(best.id).await.map(|refusal| refusal.to_string()),
+        None => Some(seen.refusal(None)),
+    }
 }
 
 /// Asks all members, and again while one of them is opening a better data key.

@@ -207,6 +207,7 @@ async fn a_data_key_that_the_host_may_know_opens_keys_and_seals_none() {
     assert_eq!(node.keyholder.ask(Request::Hold(vec![old.clone()])).await, Ok(Answer::NotHeld(Vec::new())));
     assert!(node.signs(old.public_key).await);
     assert_eq!(node.import(own).await, foreign);
+    assert!(node.loader.refuses_to_seal(own).await.is_some() && node.loader.refuses_to_seal(good).await.is_none());
     let moved = node.sealed(Request::Reseal(good, old)).await.unwrap();
     assert_eq!(node.sealed(Request::Reseal(own, moved.clone())).await, foreign);
     let from_kms = PlainDataKey::new(good, CLUSTER, &aws.kms.state().data_keys[1].0);

@@ -33,6 +33,8 @@ pub enum Request {
     Release(PublicKey),
     /// Sign a message.
     Sign(SignRequest),
+    /// Whether keys may be sealed under this data key.
+    MaySeal([u8; 16]),
     /// Seal the secret of this validator under a data key.
     Seal([u8; 16], PublicKey, Parcel),
     /// Seal a key under another data key.
@@ -95,8 +97,8 @@ pub enum Answer {
     Sealed(SealedKey),
     /// For [`Request::HandOver`].
     HandOver(HandOver),
-    /// For [`Request::NamesKmsKey`].
-    Named(bool),
+    /// For [`Request::NamesKmsKey`] and [`Request::MaySeal`].
+    Whether(bool),
     /// For [`Request::CallKms`] and [`Request::RelayKms`].
     Kms(Progress<()>),
 }

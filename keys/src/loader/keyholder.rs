@@ -57,6 +57,11 @@ impl KeyLoader {
         Ok(())
     }
 
+    /// Why the keyholder would seal nothing under a data key that it has open, if there is one.
+    pub async fn refuses_to_seal(&self, data_key: [u8; 16]) -> Option<Refusal> {
+        (self.ask(Request::MaySeal(data_key)).await == Ok(Answer::Whether(false))).then_some(Refusal::ForeignMasterKey)
+    }
+
     /// Has the keyholder seal a secret that was encrypted for it. Call it on a blocking thread.
     pub fn seal_parcel(
         &self,

@@ -112,7 +112,7 @@ impl Calls {
         ciphertext: &[u8],
     ) -> Decrypted<Result<(), KeyholderError>> {
         let is_named = match enclave.keyholder.ask(Request::NamesKmsKey(self.key.clone())).await {
-            Ok(answer) => answer == Answer::Named(true),
+            Ok(answer) => answer == Answer::Whether(true),
             Err(error) => return Ok(Some(Err(error))),
         };
         let decrypted = match KeyArn::parse(&self.key).and_then(|arn| arn.server_name()) {
