@@ -271,10 +271,11 @@ async fn a_node_moves_its_keys_to_kms_imports_and_signs_after_a_restart() {
     std::fs::create_dir(&import).unwrap();
     std::fs::write(import.join("key.yaml"), format!("type: file-raw\nprivateKey: \"{}\"\n", *secret.expose_hex()))
         .unwrap();
-    for command in
-        [["keys", "rewrap", "--to", "aws-kms"], ["keys", "import", "--web3signer-config", import.to_str().unwrap()]]
-    {
-        let (code, stdout, stderr) = run(&command);
+    let root = dir.join("root.pem");
+    let enclave = ["--pcr0", &hex::encode(IMAGE), "--root-ca", root.to_str().unwrap()];
+    let import = [&["keys", "import", "--web3signer-config", import.to_str().unwrap()][..], &enclave].concat();
+    for command in [&["keys", "rewrap", "--to", "aws-kms"][..], &import] {
+        let (code, stdout, stderr) = run(command);
         assert_eq!(code, 0, "{stdout}{stderr}");
     }
     drop(running);
