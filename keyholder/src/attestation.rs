@@ -47,6 +47,8 @@ pub struct Document {
     pub timestamp_ms: u64,
     /// The measurement of the image.
     pub pcr0: Pcr,
+    /// The IAM role of its host.
+    pub pcr3: Pcr,
     /// The measurement of the certificate that signed the image; zeros if none did.
     pub pcr8: Pcr,
     /// The key that the enclave named; empty if none.
@@ -201,6 +203,7 @@ impl Payload {
             module_id: self.module_id.clone(),
             timestamp_ms: self.timestamp,
             pcr0: pcr(0)?,
+            pcr3: pcr(3)?,
             pcr8: pcr(8)?,
             public_key: bytes(&self.public_key),
             user_data: bytes(&self.user_data),

@@ -79,6 +79,10 @@ impl Enclave {
             None => verify(vec![own.pcr0], None),
         };
         let document = document.map_err(refusal)?;
+        // Whoever has the image could start it in an account of their own, and sign there for ever.
+        if document.pcr3 != own.pcr3 {
+            return Err(Refusal::OtherRole);
+        }
         let sibling = Identity::from_user_data(&document.user_data).ok_or(Refusal::UntrustedDocument)?;
         if sibling.settings == settings.digest() { Ok(sibling.recipient) } else { Err(Refusal::OtherSettings) }
     }

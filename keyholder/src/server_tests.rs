@@ -260,22 +260,28 @@ async fn a_node_does_not_believe_a_relay_with_a_true_document() {
 
 #[tokio::test]
 async fn secrets_go_only_to_the_signer_that_the_image_names_or_to_the_same_image() {
-    use Refusal::{DebugEnclave, OldDocument, OtherSettings, UntrustedDocument, WrongMeasurement};
+    use Refusal::{DebugEnclave, OldDocument, OtherRole, OtherSettings, UntrustedDocument, WrongMeasurement};
     let root = TestRoot::new().unwrap();
     let foreign_root = TestRoot::new().unwrap();
     let unsigned = Settings { root_ca: Some(root.pem()), ..Settings::default() };
     let signed = Settings { signer: Some(hex::encode([8; 48])), ..unsigned.clone() };
     let for_leaked_key = Settings { key_file_digest: Some(new_master_key().digest()), ..signed.clone() };
     let receiver = consigner_keys::keyholder::ParcelKey::generate().unwrap();
-    let document = |settings: &Settings, root: &TestRoot, [pcr0, pcr8]: [u8; 2], clock_offset_ms| {
+    let attest = |settings: &Settings, nsm: TestNsm| {
         let user_data = [[0; 32], receiver.recipient().0.0, [0; 32], settings.digest().0].concat();
         let dir = tempfile::tempdir().unwrap();
-        let nsm = TestNsm::new(root, [pcr0; 48], [pcr8; 48]).unwrap();
-        nsm.set_clock_offset_ms(clock_offset_ms);
         let _serving = nsm.serve(&dir.path().join("nsm")).unwrap();
         Nsm::open(&dir.path().join("nsm")).unwrap().attest(&[1], &user_data, &[1]).unwrap()
     };
+    let document = |settings: &Settings, root: &TestRoot, [pcr0, pcr8]: [u8; 2], clock_offset_ms| {
+        let nsm = TestNsm::new(root, [pcr0; 48], [pcr8; 48]).unwrap();
+        nsm.set_clock_offset_ms(clock_offset_ms);
+        attest(settings, nsm)
+    };
+    let mut in_another_account = TestNsm::new(&root, [1; 48], [8; 48]).unwrap();
+    in_another_account.pcr3 = [4; 48];
     let asking_the_signed = vec![
+        (attest(&signed, in_another_account), Some(OtherRole)),
         (document(&signed, &root, [2, 8], 0), None),
         (document(&signed, &root, [2, 6], 0), Some(WrongMeasurement)),
         (document(&for_leaked_key, &root, [2, 8], 0), Some(OtherSettings)),

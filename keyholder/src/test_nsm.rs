@@ -88,6 +88,8 @@ fn named(name: &str) -> CertificateParams {
 #[derive(Clone)]
 pub struct TestNsm {
     pcr0: Pcr,
+    /// The role of the host.
+    pub pcr3: Pcr,
     pcr8: Pcr,
     root: Vec<u8>,
     certificate: Vec<u8>,
@@ -101,7 +103,7 @@ impl TestNsm {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384)?;
         let certificate = named(MODULE_ID).signed_by(&key, &Issuer::new(TestRoot::params(), &root.key))?.der().to_vec();
         let key = Arc::new(EcdsaKeyPair::from_pkcs8(&ECDSA_P384_SHA384_FIXED_SIGNING, &key.serialize_der())?);
-        Ok(Self { pcr0, pcr8, root: root.der(), certificate, key, clock_offset_ms: Arc::default() })
+        Ok(Self { pcr0, pcr3: [3; 48], pcr8, root: root.der(), certificate, key, clock_offset_ms: Arc::default() })
     }
 
     /// Dates later documents ahead, or back if negative.
@@ -132,7 +134,7 @@ impl TestNsm {
     fn sign(&self, Request::Attestation { user_data, nonce, public_key }: Request) -> Option<Vec<u8>> {
         let now_ms = u64::try_from(SystemTime::UNIX_EPOCH.elapsed().ok()?.as_millis()).ok()?;
         let unmeasured = (0..16).map(|index| (index, [0; 48]));
-        let pcrs = unmeasured.chain([(0, self.pcr0), (8, self.pcr8)]);
+        let pcrs = unmeasured.chain([(0, self.pcr0), (3, self.pcr3), (8, self.pcr8)]);
         let payload = to_cbor(&Payload {
             module_id: MODULE_ID.to_owned(),
             digest: DIGEST.to_owned(),

@@ -60,6 +60,8 @@ pub enum Refusal {
     WrongMeasurement,
     #[error("no keys for an enclave whose image names another master key, signer or CA; unlock it, or let it ask KMS")]
     OtherSettings,
+    #[error("no keys for an enclave whose host has another IAM role (PCR3); give all hosts the same one")]
+    OtherRole,
     #[error("the keyholder has no random bytes, or a data key has sealed as many keys as it may")]
     Failed,
     #[error(transparent)]
@@ -87,7 +89,7 @@ impl Refusal {
             Self::UntrustedDocument => "untrusted_document",
             Self::OldDocument => "old_document",
             Self::DebugEnclave => "debug_enclave",
-            Self::WrongMeasurement | Self::OtherSettings => "wrong_measurement",
+            Self::WrongMeasurement | Self::OtherSettings | Self::OtherRole => "wrong_measurement",
             Self::Failed => "failed",
             Self::Kms(_) => "kms_call",
         })
