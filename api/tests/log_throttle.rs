@@ -6,6 +6,7 @@
 mod support;
 
 use consigner_keys::development::interop_secret;
+use consigner_testkit::wait::Deadline;
 use futures::future::join_all;
 use http::header::HOST;
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -47,15 +48,14 @@ fn lines(written: &str, further: &str) -> (usize, usize) {
 }
 
 async fn all_told(written: &str, further: &str, expected: usize) {
-    let deadline = Instant::now() + LONG;
+    let deadline = Deadline::default();
     loop {
         let (single, told) = lines(written, further);
         if single + told == expected {
             assert!(single > 0 && told > 0, "{single} {written:?}, {told} not written");
             return;
         }
-        assert!(Instant::now() < deadline, "{single} + {told} of {expected} {written:?}");
-        tokio::time::sleep(Duration::from_millis(20)).await;
+        deadline.pause(format!("{single} + {told} of {expected} {written:?}")).await;
     }
 }
 

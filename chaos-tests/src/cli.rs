@@ -1,6 +1,7 @@
 //! Runs commands of the binary under test as an operator would, without a terminal.
 
 use consigner_net::ClientTls;
+use consigner_testkit::process::async_command;
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -49,21 +50,21 @@ impl Cli {
 
     /// Runs `consigner ARGUMENTS`, followed by the cluster's flags and `more`.
     pub async fn run(&self, arguments: &[&str], more: &[&str]) -> std::io::Result<CommandOutput> {
-        let mut command = Command::new(&self.binary);
+        let mut command = async_command(&self.binary);
         command.args(arguments).args(&self.access).args(more);
         ended(command).await
     }
 
     /// Runs `consigner ARGUMENTS` without the cluster's flags.
     pub async fn plainly(&self, arguments: &[&str]) -> std::io::Result<CommandOutput> {
-        let mut command = Command::new(&self.binary);
+        let mut command = async_command(&self.binary);
         command.args(arguments);
         ended(command).await
     }
 }
 
 async fn ended(mut command: Command) -> std::io::Result<CommandOutput> {
-    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true);
+    command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let output = tokio::time::timeout(DEADLINE, command.output()).await??;
     Ok(CommandOutput {
         code: output.status.code(),

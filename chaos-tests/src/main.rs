@@ -12,7 +12,7 @@ use consigner_chaos::failover::{self, FailoverOptions, FailoverReport};
 use consigner_chaos::partition::{self, Episode, Kind};
 use consigner_chaos::report::Report;
 use consigner_chaos::scenario::{self, Options, Scenario};
-use consigner_chaos::{binary, cluster::ports::Turn};
+use consigner_chaos::{binary, cluster::turn::Turn};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -293,7 +293,7 @@ async fn archived(args: Archive, json: bool) -> Result<(String, bool), Box<dyn s
             pause: Duration::from_millis(args.pause),
         };
         eprintln!("again: {}", options.command());
-        let report = archive::run(&options).await?.ok_or("a server is missing")?;
+        let report = archive::run(&options).await?.ok_or("a server is missing; install postgresql and pgbouncer")?;
         is_good &= report.is_good();
         reports.push(text(&report, json));
     }

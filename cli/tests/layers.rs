@@ -8,8 +8,9 @@ use cargo_metadata::{DependencyKind, Metadata, MetadataCommand, Package};
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 
-/// Crate, level, and what it may import. Build and test dependencies may break no layer either.
+/// Crate, level, and what it may import. Tests may import `testkit` too, but break no layer.
 const LAYERS: &[(&str, u8, &[&str])] = &[
+    ("testkit", 0, &[]),
     ("base", 0, &[]),
     ("rules", 0, &[]),
     ("net", 1, &["base"]),
@@ -23,7 +24,7 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
     ("devnet", 5, &["base", "rules", "net", "keys", "storage", "api", "node"]),
     ("cli", 6, &["base", "rules", "net", "keys", "keyholder", "storage", "raft", "api", "node", "connect", "devnet"]),
     // The oracle stands outside the cluster and reads only what it answers.
-    ("chaos-tests", 6, &["base", "rules", "net", "keys"]),
+    ("chaos-tests", 6, &["testkit", "base", "rules", "net", "keys"]),
 ];
 
 /// Heavy dependency and the crates that may name it, in tests too.
@@ -109,6 +110,9 @@ fn no_edge_points_up_or_sideways() {
         let (_, level, may) = layer(&name);
         for dependency in package.dependencies.iter().filter(|dependency| dependency.path.is_some()) {
             let other = folder(&dependency.name);
+            if other == "testkit" && dependency.kind == DependencyKind::Development {
+                continue;
+            }
             assert!(may.contains(&other), "{name} must not import {other}");
             assert!(layer(other).1 < *level, "{name} (level {level}) imports {other} of level {}", layer(other).1);
         }

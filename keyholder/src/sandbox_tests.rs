@@ -1,7 +1,9 @@
 //! What a confined process is refused, and what it can still do. Every target is the test's own.
-#![expect(clippy::print_stderr, reason = "a skipped test says why")]
 
 use super::{confine, filters, landlock, seccomp};
+use consigner_testkit::need;
+use consigner_testkit::process::command;
+use consigner_testkit::process::{assert_passes, this_test};
 use landlock::RulesetStatus;
 use rustix::process::{Pid, Resource, Rlimit, getrlimit, setrlimit, test_kill_process};
 use std::fs::File;
@@ -9,47 +11,46 @@ use std::io::{ErrorKind, Read as _, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::FileExt as _;
 use std::os::unix::net::{UnixListener, UnixStream};
-use std::process::Command;
 use std::time::Duration;
 
 const ROLE: &str = "CONSIGNER_SANDBOX_TEST";
 
 /// Runs the calling test again in a process of its own for each role, in an empty directory, where this returns the role.
-fn role(test: &str, roles: &[&str]) -> Option<String> {
+fn role(roles: &[&str]) -> Option<String> {
     if let Ok(role) = std::env::var(ROLE) {
         return Some(role);
     }
-    let module = module_path!().split_once("::").unwrap().1;
     for role in roles {
         let directory = tempfile::tempdir().unwrap();
-        let output = Command::new(std::env::current_exe().unwrap())
-            .args(["--exact", &format!("{module}::{test}"), "--test-threads=1", "--nocapture"])
-            .env(ROLE, role)
-            .current_dir(directory.path())
-            .output()
-            .unwrap();
-        let text = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success() && text.contains(" 1 passed"), "{role}: {text}");
-        text.lines().filter(|line| line.contains("SKIPPED")).for_each(|line| eprintln!("{line}"));
+        assert_passes(this_test().arg("--test-threads=1").env(ROLE, role).current_dir(directory.path()));
     }
     None
 }
 
 #[test]
 fn files_sockets_programs_and_signals_are_refused() {
-    let roles = ["free", "confined", "seccomp", "landlock"];
-    let Some(role) = role("files_sockets_programs_and_signals_are_refused", &roles) else { return };
+    check_refusals(&["free", "confined", "seccomp"]);
+}
+
+#[test]
+#[ignore = "needs Landlock of Linux 6.12"]
+fn landlock_alone_refuses_them_too() {
+    check_refusals(&["landlock"]);
+}
+
+fn check_refusals(roles: &[&str]) {
+    let Some(role) = role(roles) else { return };
     std::fs::write("file", "text").unwrap();
     let _unix = UnixListener::bind("socket").unwrap();
     let tcp = TcpListener::bind("127.0.0.1:0").unwrap();
     let address = tcp.local_addr().unwrap();
     let test = Pid::from_raw(std::os::unix::process::parent_id().cast_signed()).unwrap();
-    let program = std::env::current_exe().unwrap();
+    let mut program = command(std::env::current_exe().unwrap());
     match role.as_str() {
         "confined" => drop(confine().unwrap()),
         "seccomp" => seccomp().unwrap(),
         "landlock" if !matches!(landlock(), Ok(RulesetStatus::FullyEnforced)) => {
-            return eprintln!("SKIPPED: Landlock alone needs a kernel that has it, of version 6.12 or later");
+            need::missing("landlock", "it takes Linux 6.12 or later, with Landlock enabled");
         }
         _ => {}
     }
@@ -63,7 +64,7 @@ fn files_sockets_programs_and_signals_are_refused() {
     check("bind", UnixListener::bind("another").map(drop));
     check("TCP", TcpStream::connect(address).map(drop));
     check("signal", test_kill_process(test).map_err(Into::into));
-    check("program", Command::new(program).args(["--list", "no such test", "--quiet"]).status().map(drop));
+    check("program", program.args(["--list", "no such test", "--quiet"]).status().map(drop));
     // Landlock leaves the sockets of the file system to seccomp.
     if role != "landlock" {
         check("Unix socket", UnixStream::connect("socket").map(drop));
@@ -72,7 +73,7 @@ fn files_sockets_programs_and_signals_are_refused() {
 
 #[test]
 fn a_confined_process_can_do_the_work_of_a_keyholder() {
-    let Some(role) = role("a_confined_process_can_do_the_work_of_a_keyholder", &["as it is", "limited"]) else {
+    let Some(role) = role(&["as it is", "limited"]) else {
         return;
     };
     if role == "limited" {
@@ -143,20 +144,20 @@ os._exit(0)
 #[test]
 fn tracing_new_code_and_new_processes_are_refused() {
     let run = |filters: &[String]| {
-        let output = Command::new("python3").args(["-c", RAW_CALLS]).args(filters).output().ok()?;
+        let output = need::command("python3").args(["-c", RAW_CALLS]).args(filters).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-        String::from_utf8(output.stdout).ok()
+        String::from_utf8(output.stdout).unwrap()
     };
     let all =
         |end: &str| ["ptrace", "process_vm_readv", "mprotect", "fork", "execve"].map(|call| format!("{call} {end}\n"));
-    let Some(free) = run(&[]) else { return eprintln!("SKIPPED: no python3 to make raw system calls") };
+    let free = run(&[]);
     if free.contains("ptrace EPERM") {
-        return eprintln!("SKIPPED: this machine allows no process to trace its child");
+        need::missing("ptrace", "this machine allows no process to trace its child");
     }
     assert_eq!(free, all("done").concat());
     let encode = |step: &seccompiler::sock_filter| {
         hex::encode([&step.code.to_ne_bytes()[..], &[step.jt, step.jf], &step.k.to_ne_bytes()].concat())
     };
     let filters = filters().unwrap().map(|filter| filter.iter().map(encode).collect::<String>());
-    assert_eq!(run(&filters).unwrap(), all("EPERM").concat());
+    assert_eq!(run(&filters), all("EPERM").concat());
 }

@@ -5,10 +5,11 @@
 mod support;
 
 use bytes::Bytes;
+use consigner_testkit::wait::until;
 use http::Method;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use support::pki::{LONG, Pki};
-use support::{config, logs, open, until};
+use support::{config, logs, open};
 use tokio::net::TcpStream;
 
 #[tokio::test]
@@ -27,11 +28,11 @@ async fn no_descriptors_left_neither_kills_nor_spins_the_listener() {
     while let Ok(stream) = TcpStream::connect(server.addr).await {
         callers.push(stream);
     }
-    until("the listener to notice", || !logs::warnings("descriptors").is_empty()).await;
+    until("the listener to notice", async || !logs::warnings("descriptors").is_empty()).await;
     let lines = logs::warnings("descriptors");
     assert!(lines[0].contains("cannot accept connections") && lines[0].contains("Too many open files"), "{lines:?}");
 
-    until("the listener to try again", || server.counters.accept_errors.get() >= 5).await;
+    until("the listener to try again", async || server.counters.accept_errors.get() >= 5).await;
     // Ten tries a second, not as many as a core can make.
     let tries = u128::from(server.counters.accept_errors.get());
     let tenths = began.elapsed().as_millis() / 100;

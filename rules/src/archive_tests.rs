@@ -4,6 +4,7 @@
 
 use super::*;
 use crate::primitives::PublicKey;
+use consigner_testkit::seed;
 use proptest::prelude::*;
 
 const CLUSTER_ID: ClusterId = ClusterId([7; 16]);
@@ -130,7 +131,7 @@ fn damages() -> impl Strategy<Value = Damage> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(512) })]
+    #![proptest_config(seed::cases(512))]
 
     #[test]
     fn an_altered_reordered_doubled_or_dropped_row_changes_the_chain(rows in histories(), damage in damages()) {

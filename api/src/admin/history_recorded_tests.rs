@@ -5,8 +5,8 @@ use consigner_rules::command::{ClusterIdentity, CommandBatch, DataKey, ImportedA
 use consigner_rules::interchange::SignedBlock;
 use consigner_rules::primitives::{ClusterId, RequestId};
 use consigner_rules::{AgreedDuty, Command, HistoryImport, Outcome, Ruling, State};
+use consigner_testkit::need;
 use serde_json::Value;
-use std::path::PathBuf;
 
 /// Slot, and source and target, of one validator.
 type Mark = (PublicKey, Option<u64>, Option<(u64, u64)>);
@@ -77,16 +77,11 @@ impl Applied {
     }
 }
 
-fn vectors() -> Option<Vec<Value>> {
-    let root = std::env::var_os("CONSIGNER_VECTORS")
-        .map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../shared/vectors"), PathBuf::from);
-    let Ok(folder) = std::fs::read_dir(root.join("eip3076")) else {
-        eprintln!("SKIPPED: no vectors in {} (set CONSIGNER_VECTORS)", root.display());
-        return None;
-    };
+fn official_files() -> Vec<Value> {
+    let folder = std::fs::read_dir(need::vectors("eip3076")).unwrap();
     let paths = folder.map(|entry| entry.unwrap().path());
     let files = paths.filter(|path| path.extension().is_some_and(|extension| extension == "json"));
-    Some(files.map(|path| serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()).collect())
+    files.map(|path| serde_json::from_slice(&std::fs::read(path).unwrap()).unwrap()).collect()
 }
 
 /// Every signature that a file asks for, in its order, with the histories that come before it.
@@ -114,7 +109,7 @@ fn plays(file: &Value) -> Vec<Play> {
 /// a repeat needs a root that the cluster itself approved.
 #[test]
 fn what_was_recorded_leads_to_the_same_verdicts_elsewhere() {
-    let Some(files) = vectors() else { return };
+    let files = official_files();
     let (mut compared, mut records) = (0, 0);
     for file in &files {
         let root: Root = file["genesis_validators_root"].as_str().unwrap().parse().unwrap();

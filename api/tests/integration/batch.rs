@@ -8,6 +8,7 @@ use consigner_api::{ClientPolicy, FollowerRequests, Limits, RateLimit, router, t
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_rules::{PublicKey, Root, SignBatch, SignRequest};
+use consigner_testkit::wait::Deadline;
 use futures::future::{join, join_all, join3};
 use http::header::{ACCEPT, LOCATION, RETRY_AFTER};
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -47,10 +48,9 @@ fn entries(node: &Node, message: &Value) -> Vec<usize> {
 
 /// [`entries`], once there are any: rows are written after the verdicts.
 async fn recorded(node: &Node, message: &Value) -> Vec<usize> {
-    let deadline = Instant::now() + LONG;
+    let deadline = Deadline::default();
     while entries(node, message).is_empty() {
-        assert!(Instant::now() < deadline, "nothing was recorded");
-        tokio::time::sleep(Duration::from_millis(10)).await;
+        deadline.pause("nothing was recorded").await;
     }
     entries(node, message)
 }

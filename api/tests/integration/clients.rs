@@ -1,9 +1,10 @@
 //! Requests of real clients, over HTTP, with their expected signatures.
 
 use crate::support;
-use crate::support::{Node, post, vectors};
+use crate::support::{Node, post};
 use consigner_keys::development::interop_secret;
 use consigner_rules::{Network, Root};
+use consigner_testkit::need;
 use http::header::{ACCEPT, CONTENT_TYPE, HeaderName, USER_AGENT};
 use serde_json::Value;
 use std::path::Path;
@@ -25,11 +26,10 @@ fn order(kat: &Value) -> u64 {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_known_answer_is_given_over_http() {
-    let Some(vectors) = vectors() else { return };
     let network = Network::by_name("mainnet").unwrap();
     let root = network.genesis_validators_root().unwrap();
     let node = Node::with_keys(network, root, &[support::secret(KAT_SECRET)]).await;
-    let folder = std::fs::read_dir(vectors.join("signing-kat")).unwrap();
+    let folder = std::fs::read_dir(need::vectors("signing-kat")).unwrap();
     let mut kats: Vec<Value> = folder.map(|entry| read(&entry.unwrap().path())).collect();
     assert!(kats.len() >= 118, "only {} vectors", kats.len());
     kats.sort_by_key(order);
@@ -47,8 +47,7 @@ async fn every_known_answer_is_given_over_http() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_that_lodestar_sent_get_the_signatures_it_got() {
-    let Some(vectors) = vectors() else { return };
-    let minimal = std::fs::read_to_string(vectors.join("networks/minimal.yaml")).unwrap();
+    let minimal = std::fs::read_to_string(need::vectors("networks/minimal.yaml")).unwrap();
     let mut replayed = 0;
     for (file, epochs) in [
         ("lodestar-1.5.1-phase0-altair-bellatrix.samples.jsonl", [1, 2, u64::MAX]),
@@ -58,7 +57,7 @@ async fn requests_that_lodestar_sent_get_the_signatures_it_got() {
         for (fork, epoch) in ["ALTAIR", "BELLATRIX", "CAPELLA"].into_iter().zip(epochs) {
             text = text.replace(&format!("{fork}_FORK_EPOCH: {}", u64::MAX), &format!("{fork}_FORK_EPOCH: {epoch}"));
         }
-        let lines = std::fs::read_to_string(vectors.join("clients/lodestar").join(file)).unwrap();
+        let lines = std::fs::read_to_string(need::vectors("clients/lodestar").join(file)).unwrap();
         let mut samples: Vec<Value> = lines.lines().map(|line| serde_json::from_str(line).unwrap()).collect();
         // As the client sent them, so that slashing protection sees them in their order.
         samples.sort_by(|a, b| a["t"].as_f64().unwrap().total_cmp(&b["t"].as_f64().unwrap()));

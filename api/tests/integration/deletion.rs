@@ -5,6 +5,7 @@ use crate::support::messages::{EPOCH, attestation, mainnet, randao};
 use crate::support::{LONG, Node, Site, post, sign_path};
 use consigner_keys::development::interop_secret;
 use consigner_rules::PublicKey;
+use consigner_testkit::wait::Deadline;
 use futures::future::join_all;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::Value;
@@ -73,10 +74,9 @@ async fn nothing_is_signed_after_the_acknowledgement_and_all_before_is_in_the_ex
         });
         let clients = nodes.iter().flat_map(|node| (0..CLIENTS).map(|_| client(node.clone(), storm.clone())));
         let clients = tokio::spawn(join_all(clients.collect::<Vec<_>>().into_iter().map(tokio::spawn)));
-        let deadline = tokio::time::Instant::now() + LONG;
+        let deadline = Deadline::default();
         while storm.signed.load(Ordering::SeqCst) < 100 {
-            assert!(tokio::time::Instant::now() < deadline, "the storm never began");
-            tokio::time::sleep(std::time::Duration::from_millis(1)).await;
+            deadline.pause("the storm never began").await;
         }
         let answer = delete_keys(KEYSTORES, &[storm.key]).through(&deleter.manager()).await;
         storm.acknowledged.store(true, Ordering::SeqCst);

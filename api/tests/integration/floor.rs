@@ -84,9 +84,8 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
     let answer = post_keys(KEYSTORES, &import_of(&keys[..1], None)).through(&router).await;
     let told = json!({"data": [{"status": "imported", "message": format!("without a history: {said}")}]});
     assert_eq!(answer.json(), told);
-    if let Some(document) = Document::of_vectors("openapi/keymanager/apis/local_keystores.yaml") {
-        document.check("post", &answer);
-    }
+    let document = Document::of_vectors("openapi/keymanager/apis/local_keystores.yaml");
+    document.check("post", &answer);
     signs_from_the_next_epoch_on(&node, &keys[0]).await;
 
     let line = &import(&router, &keys[1..2], None).await[0];

@@ -6,6 +6,7 @@ use consigner_api::FollowerRequests;
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_rules::PublicKey;
+use consigner_testkit::wait::Deadline;
 use http::header::{LOCATION, USER_AGENT};
 use serde_json::{Value, json};
 use std::time::Instant;
@@ -29,7 +30,7 @@ pub async fn cluster_with(secrets: &[SecretKey]) -> Vec<Node> {
     for node in &nodes {
         node.until_ready().await;
     }
-    let deadline = Instant::now() + LONG;
+    let deadline = Deadline::default();
     loop {
         for index in 0..nodes.len() {
             if get("/leader").of(&nodes[index]).await.status == 200 {
@@ -37,8 +38,7 @@ pub async fn cluster_with(secrets: &[SecretKey]) -> Vec<Node> {
                 return nodes;
             }
         }
-        assert!(Instant::now() < deadline, "no node led");
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        deadline.pause("no node led").await;
     }
 }
 
@@ -121,10 +121,9 @@ async fn without_a_quorum_nothing_slashable_is_signed() {
     assert!(started.elapsed() < LONG, "the wait for a leader is bounded");
     let listed = get("/api/v1/eth2/publicKeys").of(&last).await;
     assert_eq!(listed.status, 503, "a list that may be stale is worse than none: {}", listed.body);
-    let deadline = Instant::now() + LONG;
+    let deadline = Deadline::default();
     while get("/ready").of(&last).await.status == 200 {
-        assert!(Instant::now() < deadline, "a node without a quorum stayed ready");
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        deadline.pause("a node without a quorum stayed ready").await;
     }
     assert_eq!(get("/leader").of(&last).await.status, 503);
     let local = sign(&path, &randao(EPOCH), DOES_NOT).of(&last).await;

@@ -32,11 +32,10 @@ fn keys(secrets: &[SecretKey]) -> Vec<PublicKey> {
     secrets.iter().map(SecretKey::public_key).collect()
 }
 
-/// Compares an answer with the specification, if that is available.
+/// Compares an answer with the specification.
 fn conforms(method: &str, answer: &Answer) {
-    if let Some(document) = Document::of_vectors("openapi/keymanager/apis/local_keystores.yaml") {
-        document.check(method, answer);
-    }
+    let document = Document::of_vectors("openapi/keymanager/apis/local_keystores.yaml");
+    document.check(method, answer);
 }
 
 async fn import(router: &axum::Router, body: &Value) -> Answer {
@@ -229,7 +228,7 @@ async fn a_signer_that_has_no_remote_keys_says_so_per_item() {
     let (node, _) = empty().await;
     let manager = node.manager();
     let document = Document::of_vectors("openapi/keymanager/apis/remote_keystores.yaml");
-    let conforms = |method: &str, answer: &Answer| document.iter().for_each(|document| document.check(method, answer));
+    let conforms = |method: &str, answer: &Answer| document.check(method, answer);
     let names = keys(&secrets(2));
     let list = get(REMOTE_KEYS).by("admin").through(&manager).await;
     assert_eq!((list.status, list.json()), (200, json!({"data": []})));

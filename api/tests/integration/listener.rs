@@ -10,11 +10,11 @@ use consigner_keys::development::interop_secret;
 use consigner_net::tls::{ALPN_API, ClientAuth};
 use consigner_net::{ClientTls, HostAllowlist, HttpListener, ListenerLimits, ListenerOptions, ReloadableTls};
 use consigner_rules::{Network, Root};
+use consigner_testkit::need;
 use http::Method;
 use http::header::{CONNECTION, CONTENT_TYPE, HOST};
 use serde_json::json;
 use std::io::Write as _;
-use std::process::Command;
 use tokio_util::sync::CancellationToken;
 
 const ROOT: Root = Root([0x11; 32]);
@@ -68,24 +68,23 @@ async fn a_client_that_sends_too_much_sees_413_and_not_a_broken_connection() {
     assert_eq!(answer.status.as_u16(), 403, "{:?}", answer.body);
 }
 
-/// The status that curl sees over HTTP/2, if there is a curl that speaks it.
-async fn status_by_curl(node: &Node, url: &str, body: usize) -> Option<String> {
-    let version = Command::new("curl").arg("--version").output();
+/// The status that curl sees over HTTP/2.
+async fn status_by_curl(node: &Node, url: &str, body: usize) -> String {
+    let version = need::command("curl").arg("--version").output();
     if !version.is_ok_and(|version| String::from_utf8_lossy(&version.stdout).contains("HTTP2")) {
-        eprintln!("SKIPPED: no curl with HTTP/2 on this machine");
-        return None;
+        need::missing("curl", "the installed one does not speak HTTP/2");
     }
     let ClientTls { cert, key, ca } = node.site.pki.client("client");
     let mut file = tempfile::NamedTempFile::new().unwrap();
     file.write_all(&vec![b' '; body]).unwrap();
-    let mut curl = Command::new("curl");
+    let mut curl = need::command("curl");
     curl.args(["--http2", "--silent", "--show-error", "--noproxy", "*", "--max-time", "60", "--output", "/dev/null"]);
     curl.args(["--write-out", "%{http_version} %{http_code}", "--data-binary"])
         .arg(format!("@{}", file.path().display()));
     curl.arg("--cert").arg(cert).arg("--key").arg(key).arg("--cacert").arg(ca).arg(url);
     let output = tokio::task::spawn_blocking(move || curl.output()).await.unwrap().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Some(String::from_utf8(output.stdout).unwrap())
+    String::from_utf8(output.stdout).unwrap()
 }
 
 /// On one thread, so that head and body of an answer leave together. curl 7 cuts its request short when it sees the head,
@@ -104,9 +103,8 @@ async fn an_answer_before_the_end_of_a_body_is_seen_over_http2() {
         ("/admin/v1/history/import", 5, 403),
         ("/api/v1/eth2/sign/0x12", 5, 400),
     ] {
-        if let Some(seen) = status_by_curl(&node, &format!("{url}{path}"), mib << 20).await {
-            assert_eq!(seen, format!("2 {status}"), "{path}");
-        }
+        let seen = status_by_curl(&node, &format!("{url}{path}"), mib << 20).await;
+        assert_eq!(seen, format!("2 {status}"), "{path}");
     }
 }
 
@@ -123,20 +121,16 @@ async fn an_answer_before_the_end_of_a_body_is_seen_over_http1() {
     }
 }
 
-/// The status that curl sees without a client certificate, if there is a curl.
-async fn status_by_token(node: &Node, url: &str, token: Option<&str>) -> Option<String> {
-    if Command::new("curl").arg("--version").output().is_err() {
-        eprintln!("SKIPPED: no curl on this machine");
-        return None;
-    }
-    let mut curl = Command::new("curl");
+/// The status that curl sees without a client certificate.
+async fn status_by_token(node: &Node, url: &str, token: Option<&str>) -> String {
+    let mut curl = need::command("curl");
     curl.args(["--silent", "--show-error", "--noproxy", "*", "--max-time", "60", "--output", "/dev/null"]);
     curl.args(["--write-out", "%{http_code}", "--cacert"]).arg(node.site.pki.client("curl").ca).arg(url);
     if let Some(token) = token {
         curl.arg("--header").arg(format!("Authorization: Bearer {token}"));
     }
     let output = tokio::task::spawn_blocking(move || curl.output()).await.unwrap().unwrap();
-    Some(String::from_utf8(output.stdout).unwrap())
+    String::from_utf8(output.stdout).unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -164,13 +158,11 @@ async fn a_token_alone_opens_the_key_managers_own_listener_and_no_other() {
     };
     tokio::spawn(listener.serve(keymanager_router(node.app.clone(), policy), CancellationToken::new()));
     for (token, status) in [(Some(TOKEN), "200"), (Some(&TOKEN[1..]), "401"), (None, "401")] {
-        if let Some(seen) = status_by_token(&node, &url, token).await {
-            assert_eq!(seen, status, "{token:?}");
-        }
+        let seen = status_by_token(&node, &url, token).await;
+        assert_eq!(seen, status, "{token:?}");
     }
     // The API port asks for a certificate in the handshake, whatever comes after it.
     let api = open(&node).await;
-    if let Some(seen) = status_by_token(&node, &format!("{api}{KEYSTORES}"), Some(TOKEN)).await {
-        assert_eq!(seen, "000", "no answer at all");
-    }
+    let seen = status_by_token(&node, &format!("{api}{KEYSTORES}"), Some(TOKEN)).await;
+    assert_eq!(seen, "000", "no answer at all");
 }

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use consigner_keys::development::interop_secret;
 use consigner_rules::Command;
 use consigner_rules::command::AuditAnchor;
+use consigner_testkit::wait::Deadline;
 use futures::channel::{mpsc, oneshot};
 use futures::{SinkExt as _, StreamExt as _, stream};
 use http::header::{CACHE_CONTROL, HOST};
@@ -313,7 +314,7 @@ async fn a_token_ends_at_its_time() {
     node.applied(&duties()).await;
     let body = json!({"name": "short", "roles": ["operator"], "expires_in_s": 1});
     let text = admin(&node, TOKENS, &body).await.json()["token"].as_str().unwrap().to_owned();
-    let deadline = Instant::now() + LONG;
+    let deadline = Deadline::default();
     loop {
         let answer = get("/admin/v1/policy").by("client").bearer(&text).of(&node).await;
         if answer.status == 401 {
@@ -321,8 +322,7 @@ async fn a_token_ends_at_its_time() {
             return;
         }
         assert_eq!(answer.status, 200, "{}", answer.body);
-        assert!(Instant::now() < deadline, "it never expired");
-        tokio::time::sleep(std::time::Duration::from_millis(50)).await;
+        deadline.pause("it never expired").await;
     }
 }
 

@@ -7,6 +7,7 @@ use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_rules::command::HighWatermark;
 use consigner_rules::{Command, Network, PublicKey, Root};
+use consigner_testkit::wait::Deadline;
 use http::Method;
 use http::header::{ACCEPT, ALLOW, HOST, RETRY_AFTER};
 use serde_json::{Value, json};
@@ -94,13 +95,12 @@ async fn a_serving_leader_looks_like_one() {
 #[tokio::test(flavor = "multi_thread")]
 async fn answers_name_their_cluster_and_requests_for_another_are_refused() {
     let node = Node::with_keys(network(), ROOT, &secrets()).await;
-    let deadline = std::time::Instant::now() + LONG;
+    let deadline = Deadline::default();
     let instance = loop {
         if let Some(instance) = node.app.cluster.read(consigner_rules::State::instance) {
             break instance.to_string();
         }
-        assert!(std::time::Instant::now() < deadline, "the cluster never got its instance");
-        tokio::time::sleep(std::time::Duration::from_millis(10)).await;
+        deadline.pause("the cluster never got its instance").await;
     };
     let cluster = support::CLUSTER_ID.to_string();
     let sign = support::sign_path(&interop_secret(0).public_key());

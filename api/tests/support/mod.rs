@@ -1,6 +1,4 @@
 //! Support for tests over a real cluster: nodes, their certificates, and requests to them.
-//!
-//! Test vectors are outside the project: in `$CONSIGNER_VECTORS`, else in `../shared/vectors` beside its root.
 #![allow(dead_code, clippy::print_stderr, reason = "each test file uses its part; a skipped test says so")]
 
 pub mod keystores;
@@ -19,13 +17,13 @@ use consigner_raft::{Cluster, ClusterOptions, DiskOptions, KeyringUpdate, Member
 use consigner_rules::command::{ClusterIdentity, DataKey};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, Network, Outcome, PublicKey, Root, SealedKey};
+use consigner_testkit::wait::Deadline;
 use http::{HeaderMap, Method, Request, header};
 use http_body_util::BodyExt as _;
 use pki::Pki;
 use serde_json::Value;
 use std::net::SocketAddr;
 use std::num::NonZeroUsize;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
@@ -386,10 +384,9 @@ impl Node {
     }
 
     pub async fn until_ready(&self) {
-        let deadline = Instant::now() + LONG;
+        let deadline = Deadline::default();
         while get("/ready").of(self).await.status != 200 {
-            assert!(Instant::now() < deadline, "the node never got ready");
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            deadline.pause("the node never got ready").await;
         }
     }
 }
@@ -425,14 +422,4 @@ pub fn sign_path(key: &PublicKey) -> String {
 /// One message for many keys.
 pub fn batch(identifiers: &[impl serde::Serialize], message: &Value) -> Ask {
     post("/api/v1/eth2/sign", serde_json::json!({"identifiers": identifiers, "signing_request": message}).to_string())
-}
-
-pub fn vectors() -> Option<PathBuf> {
-    let path = std::env::var_os("CONSIGNER_VECTORS")
-        .map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../shared/vectors"), PathBuf::from);
-    if path.is_dir() {
-        return Some(path);
-    }
-    eprintln!("SKIPPED: no vectors in {} (set CONSIGNER_VECTORS)", path.display());
-    None
 }

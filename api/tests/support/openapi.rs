@@ -1,6 +1,7 @@
 //! Compares answers with the published OpenAPI of the key manager API, as far as its schemas go: `type`, `required`,
 //! `properties`, `items`, `enum`, and the one `pattern`.
 
+use consigner_testkit::need;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
@@ -11,9 +12,8 @@ pub struct Document {
 }
 
 impl Document {
-    /// `None`, with a notice, if there are no vectors.
-    pub fn of_vectors(relative: &str) -> Option<Self> {
-        Some(Self::read(&super::vectors()?.join(relative)))
+    pub fn of_vectors(relative: &str) -> Self {
+        Self::read(&need::vectors(relative))
     }
 
     fn read(path: &Path) -> Self {

@@ -2,9 +2,10 @@
 //!
 //! Its calls block on other processes; async callers use [`Database::aside`].
 
-use super::pgbouncer::PgBouncer;
-use super::postgres::{OWNER, Postgres, READER, ServerCertificate, WRITER};
 use super::rows::{REFUSED, Row, SIGNED, rows};
+use consigner_testkit::need::find_program;
+use consigner_testkit::pgbouncer::PgBouncer;
+use consigner_testkit::postgres::{OWNER, Postgres, READER, ServerCertificate, WRITER};
 use std::path::PathBuf;
 use std::sync::Arc;
 use tempfile::TempDir;
@@ -31,15 +32,15 @@ pub struct Database {
 }
 
 impl Database {
-    /// Starts the database. If a program is missing, prints why and returns `None`.
+    /// Starts the database, or returns `None` if a program is missing.
     pub fn start(way: ConnectionMode) -> std::io::Result<Option<Self>> {
         let home = tempfile::Builder::new().prefix("consigner-archive-").tempdir()?;
-        let Some(postgres) = Postgres::start(home.path()) else { return Ok(None) };
+        let Some(postgres) = Postgres::start_if_installed(home.path()) else { return Ok(None) };
         postgres.archive(NAME);
         let pooler = match way {
             ConnectionMode::Direct => None,
-            ConnectionMode::Pgbouncer => match PgBouncer::start(&postgres, WRITER) {
-                Some(pooler) => Some(pooler),
+            ConnectionMode::Pgbouncer => match find_program("pgbouncer") {
+                Some(program) => Some(PgBouncer::start_program(&program, &postgres, WRITER)),
                 None => return Ok(None),
             },
         };

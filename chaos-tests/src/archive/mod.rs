@@ -13,10 +13,6 @@ mod cpu;
 pub mod database;
 pub mod judge;
 pub mod load;
-#[path = "../../../storage/tests/support/pgbouncer.rs"]
-mod pgbouncer;
-#[path = "../../../storage/tests/support/postgres.rs"]
-mod postgres;
 pub mod report;
 pub mod rows;
 pub mod script;

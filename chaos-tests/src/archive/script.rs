@@ -98,7 +98,7 @@ impl Stage<'_> {
     async fn act(
         &self,
         what: &'static str,
-        act: impl FnOnce(&super::postgres::Postgres) + Send + 'static,
+        act: impl FnOnce(&consigner_testkit::postgres::Postgres) + Send + 'static,
     ) -> Result<(), ArchiveError> {
         self.database.aside(act).await.ok_or(ArchiveError::Broken { what, why: "it broke off".to_owned() })
     }

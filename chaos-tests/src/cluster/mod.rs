@@ -1,32 +1,25 @@
 //! A real cluster of processes, started by `consigner dev` and killed on drop, even when a test panics.
 
 pub mod manifest;
-pub mod ports;
 pub mod process;
-pub mod timeouts;
+pub mod turn;
 
 pub use manifest::{Manifest, NodeEntry};
 pub use process::SignalError;
 
+use consigner_testkit::cluster::Dev;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::command;
 use rustix::process::Signal;
 use std::io::Write as _;
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{ExitStatus, Stdio};
+use std::process::ExitStatus;
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use tokio::io::{AsyncBufReadExt as _, BufReader};
-use tokio::process::{Child, ChildStdout, Command};
-use tokio::time::timeout;
-
-/// A quiet machine needs about a second; a loaded one with debug binaries much longer.
-const START_DEADLINE: Duration = Duration::from_secs(120);
 
 /// `consigner dev` exits within 15 s of SIGTERM; the rest allows for a starved machine.
 const STOP_DEADLINE: Duration = Duration::from_secs(60);
-
-/// SIGKILL takes effect at once; the rest is scheduling.
-const DEATH_MAX: Duration = Duration::from_secs(30);
 
 /// Beside the files of the cluster; a directory of `consigner dev` may hold foreign files.
 const OVERLAY_FILE: &str = "chaos-overlay.yaml";
@@ -48,11 +41,8 @@ pub enum ClusterError {
         /// The cause.
         source: std::io::Error,
     },
-    /// No base port is free.
-    #[error("no free ports for the nodes on 127.0.0.1")]
-    Ports,
     /// It did not become ready.
-    #[error("the cluster was not ready within {} s; it said:\n{said}", START_DEADLINE.as_secs())]
+    #[error("the cluster did not become ready:\n{said}")]
     Start {
         /// Standard output so far and the ends of the nodes' logs.
         said: String,
@@ -77,8 +67,7 @@ pub struct Setup {
 /// A running cluster. Ended when dropped.
 #[derive(Debug)]
 pub struct Cluster {
-    /// Present until stopped.
-    supervisor: Option<Child>,
+    dev: Dev,
     dir: PathBuf,
     /// Keeps the directory until the end, and then removes it.
     home: Option<TempDir>,
@@ -95,31 +84,30 @@ impl Cluster {
     /// Like [`Self::start`], with all settings.
     pub async fn start_with(binary: &Path, setup: &Setup) -> Result<Self, ClusterError> {
         let nodes = setup.nodes.unwrap_or(NODES);
-        let base = if nodes == NODES { ports::free_base() } else { ports::free_base_for(nodes) };
-        let base = base.ok_or(ClusterError::Ports)?;
         let home = tempfile::Builder::new().prefix("consigner-chaos-").tempdir().map_err(system("a directory"))?;
         let dir = home.path().canonicalize().map_err(system("a directory"))?;
-        let mut command = Command::new(binary);
-        command.arg("dev").arg("--dir").arg(&dir).args(["--nodes", &nodes.to_string()]);
-        command.args(["--base-port", &base.to_string(), "--validators", &setup.validators.to_string()]);
+
         for (name, content) in &setup.private_files {
             write_private(&dir.join(name), content).map_err(system(name))?;
         }
-        let overlay = timeouts::with_test_defaults(setup.overlay.as_deref().unwrap_or_default());
-        let file = dir.join(OVERLAY_FILE);
-        std::fs::write(&file, overlay).map_err(system("the overlay"))?;
-        command.arg("--config-overlay").arg(file);
-        command.envs(setup.environment.iter().map(|(name, value)| (name, value)));
-        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::inherit()).kill_on_drop(true);
-        let mut supervisor = command.spawn().map_err(system(&format!("{} cannot be started", binary.display())))?;
-        let stdout = supervisor.stdout.take();
-        let guard = Starting { supervisor: Some(supervisor), dir: dir.clone() };
-        let said = until_ready(stdout).await;
-        let manifest = match said {
-            Ok(()) => Manifest::read(&dir).map_err(system("cluster.json"))?,
-            Err(said) => return Err(ClusterError::Start { said: format!("{said}\n{}", log_tails(&dir)) }),
-        };
-        Ok(Self { supervisor: guard.finish(), dir, home: Some(home), manifest })
+        let overlay = dir.join(OVERLAY_FILE);
+        std::fs::write(&overlay, setup.overlay.as_deref().unwrap_or_default()).map_err(system("the overlay"))?;
+
+        let mut consigner = command(binary);
+        consigner.envs(setup.environment.iter().map(|(name, value)| (name, value)));
+        let flags = format!("--nodes {nodes} --base-port {} --validators {}", reserve_nodes(nodes), setup.validators);
+        let overlay = overlay.to_string_lossy();
+        let arguments: Vec<&str> = flags.split(' ').chain(["--config-overlay", &overlay]).collect();
+        let mut dev = Dev::spawn(consigner, &dir, &arguments)
+            .map_err(system(&format!("{} cannot be started", binary.display())))?;
+
+        let started =
+            tokio::task::spawn_blocking(move || if dev.becomes_ready() { Ok(dev) } else { Err(dev.diagnostics()) });
+        let started = started.await.unwrap_or_else(|panic| Err(panic.to_string()));
+        let dev = started.map_err(|said| ClusterError::Start { said })?;
+
+        let manifest = Manifest::read(&dir).map_err(system("cluster.json"))?;
+        Ok(Self { dev, dir, home: Some(home), manifest })
     }
 
     /// The cluster's directory.
@@ -159,82 +147,21 @@ impl Cluster {
         self.dir.clone()
     }
 
-    /// Asks the cluster to stop and waits for it. On timeout, kills it and returns an error.
+    /// Asks the cluster to stop and waits for it.
     pub async fn stop(&mut self) -> Result<ExitStatus, ClusterError> {
-        let Some(supervisor) = &mut self.supervisor else { return Ok(ExitStatus::default()) };
-        if let Some(pid) = supervisor.id() {
-            let _gone = process::signal(pid, &self.dir, Signal::TERM);
+        if !self.dev.is_over() {
+            self.dev.signal(Signal::TERM);
         }
-        let ended = timeout(STOP_DEADLINE, supervisor.wait()).await;
-        ended.unwrap_or_else(|_late| Err(std::io::ErrorKind::TimedOut.into())).map_err(system("dev did not stop"))
-    }
-}
 
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        end(self.supervisor.as_mut(), &self.dir);
-    }
-}
-
-/// Ends a half-started cluster unless taken over.
-struct Starting {
-    supervisor: Option<Child>,
-    dir: PathBuf,
-}
-
-impl Starting {
-    fn finish(mut self) -> Option<Child> {
-        self.supervisor.take()
-    }
-}
-
-impl Drop for Starting {
-    fn drop(&mut self) {
-        if self.supervisor.is_some() {
-            end(self.supervisor.as_mut(), &self.dir);
-        }
-    }
-}
-
-/// Kills the supervisor first, so that nothing is restarted, then the children listed in its manifest.
-fn end(supervisor: Option<&mut Child>, dir: &Path) {
-    if let Some(supervisor) = supervisor {
-        let _gone = supervisor.start_kill();
-    }
-    let Ok(manifest) = Manifest::read(dir) else { return };
-    for node in &manifest.nodes {
-        // Also ends a stopped (SIGSTOP) process.
-        let _gone = process::signal(node.pid, dir, Signal::KILL);
-    }
-    // A dying process may still create a file in the directory that is about to be removed. A destructor cannot await,
-    // so this polls the process table.
-    let until = Instant::now() + DEATH_MAX;
-    while manifest.nodes.iter().any(|node| process::is_of(node.pid, dir)) && Instant::now() < until {
-        std::thread::yield_now();
-    }
-}
-
-/// Reads up to the line that starts with `ready`, then keeps draining the pipe. The error is the output so far.
-async fn until_ready(stdout: Option<ChildStdout>) -> Result<(), String> {
-    let Some(stdout) = stdout else { return Err("no standard output".to_owned()) };
-    let mut lines = BufReader::new(stdout).lines();
-    let mut said = String::new();
-    let ready = timeout(START_DEADLINE, async {
-        while let Ok(Some(line)) = lines.next_line().await {
-            if line.starts_with("ready") {
-                return true;
+        let deadline = Instant::now() + STOP_DEADLINE;
+        while !self.dev.is_over() {
+            if Instant::now() > deadline {
+                return Err(system("dev did not stop")(std::io::ErrorKind::TimedOut.into()));
             }
-            said.push_str(&line);
-            said.push('\n');
+            tokio::time::sleep(Duration::from_millis(20)).await;
         }
-        false
-    })
-    .await;
-    if ready != Ok(true) {
-        return Err(said);
+        Ok(self.dev.ended(STOP_DEADLINE))
     }
-    tokio::spawn(async move { while let Ok(Some(_)) = lines.next_line().await {} });
-    Ok(())
 }
 
 fn write_private(file: &Path, content: &str) -> std::io::Result<()> {

@@ -50,6 +50,9 @@ pub fn is_of(pid: u32, dir: &Path) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use consigner_testkit::process::{Process, command};
+    use consigner_testkit::wait::eventually;
+    use std::process::Stdio;
 
     #[test]
     fn a_stranger_is_never_signalled() {
@@ -61,16 +64,14 @@ mod tests {
     #[test]
     fn a_process_that_names_the_directory_is_known_until_it_ends() {
         let dir = tempfile::tempdir().unwrap();
-        let file = dir.path().join("fifo-that-never-ends");
-        let mut child =
-            std::process::Command::new("tail").arg("-q").arg("-f").arg("/dev/null").arg(&file).spawn().unwrap();
+        let mut shell = command("/bin/sh");
+        shell.args(["-c", "read line"]).arg(dir.path().join("file")).stdin(Stdio::piped());
+        let mut child = Process(shell.spawn().unwrap());
         // Between fork and exec the child still has this program's command line.
-        let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
-        while !is_of(child.id(), dir.path()) && std::time::Instant::now() < deadline {
-            std::thread::yield_now();
-        }
+        eventually("the child's command line", || is_of(child.id(), dir.path()).then_some(()));
+
         signal(child.id(), dir.path(), Signal::KILL).unwrap();
-        assert!(!child.wait().unwrap().success());
+        assert_eq!(child.ended(), None);
         assert!(!is_of(child.id(), dir.path()));
     }
 }

@@ -12,12 +12,11 @@ pub use node::{Node, NodeError};
 pub use node_config::NodeConfig;
 
 use crate::cli::{Cli, CommandOutput};
-use crate::cluster::ports;
 use crate::oracle::recorder::Address;
 use crate::oracle::{History, RequestRecorder};
 use crate::perimeter::credentials::{Credentials, CredentialsError, lay};
-use crate::perimeter::pki::PkiError;
 use consigner_net::{ClientTls, TlsError};
+use consigner_testkit::ports;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -43,15 +42,9 @@ pub enum FleetError {
         /// The cause.
         source: std::io::Error,
     },
-    /// No range of ports is free.
-    #[error("no free ports for {0} nodes on 127.0.0.1")]
-    Ports(u16),
     /// Certificates.
     #[error(transparent)]
     Credentials(#[from] CredentialsError),
-    /// Certificates cannot be made.
-    #[error(transparent)]
-    Pki(#[from] PkiError),
     /// Certificates cannot be used.
     #[error("the certificates cannot be used")]
     Tls(#[from] TlsError),
@@ -83,11 +76,11 @@ pub struct Fleet {
 impl Fleet {
     /// Creates a directory with certificates and ports for this many nodes, numbered from 1. Starts nothing.
     pub fn new(binary: &Path, node_count: u16) -> Result<Self, FleetError> {
-        let base = ports::free_base_for(node_count).ok_or(FleetError::Ports(node_count))?;
+        let base = ports::reserve_nodes(node_count);
         let home = tempfile::Builder::new().prefix("consigner-fleet-").tempdir().map_err(system("a directory"))?;
         let dir = home.path().canonicalize().map_err(system("a directory"))?;
         let ids: Vec<u64> = (1..=u64::from(node_count)).collect();
-        let mut files = Credentials::new("fleet")?.files_of(&ids)?;
+        let mut files = Credentials::new("fleet").files_of(&ids);
         files.push((SEALING_KEY.to_owned(), random_hex::<32>()?));
         lay(&dir, &files)?;
         let binary = binary.to_owned();

@@ -3,13 +3,14 @@
 //! Its standard input is a pipe that only this program holds open, so it also exits when this program is killed.
 
 use crate::cluster::process::{self, SignalError};
+use consigner_testkit::process::async_command;
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::fs::OpenOptions;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::{ExitStatus, Stdio};
 use std::time::{Duration, Instant};
-use tokio::process::{Child, ChildStdin, Command};
+use tokio::process::{Child, ChildStdin};
 
 /// How much of a log is kept as a hint.
 const TAIL_BYTES: usize = 3_000;
@@ -60,9 +61,9 @@ impl Node {
     pub(super) fn start(binary: &Path, config: &Path, log: &Path, fleet: &Path) -> io::Result<Self> {
         let output = OpenOptions::new().create(true).append(true).open(log)?;
         let begin = usize::try_from(output.metadata()?.len()).unwrap_or(usize::MAX);
-        let mut command = Command::new(binary);
+        let mut command = async_command(binary);
         command.arg("run").arg("--config").arg(config).arg("--stop-with-stdin");
-        command.stdin(Stdio::piped()).stdout(output.try_clone()?).stderr(output).process_group(0).kill_on_drop(true);
+        command.stdin(Stdio::piped()).stdout(output.try_clone()?).stderr(output).process_group(0);
         let mut child = command.spawn()?;
         let pid = child.id().ok_or_else(|| io::Error::other("the node ended at once"))?;
         // `Child::wait` closes the standard input first, which would stop the node.

@@ -1,6 +1,6 @@
 //! The configuration of one node of a fleet.
 
-use crate::cluster::timeouts::with_test_defaults;
+use consigner_testkit::settings::with_test_defaults;
 use std::path::{Path, PathBuf};
 
 /// A node's identity, ports and directory.

@@ -4,6 +4,7 @@
 
 use super::sandbox::run;
 use crate::rng::Rng;
+use consigner_testkit::process::async_command;
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
@@ -47,7 +48,7 @@ pub(super) fn address(host: u64) -> String {
 
 /// A command that runs in the network namespace of the machine with this directory.
 pub(super) fn inside(dir: &Path) -> Command {
-    let mut command = Command::new("nsenter");
+    let mut command = async_command("nsenter");
     command.arg(format!("--net={}", dir.join("net").display()));
     command
 }
@@ -87,11 +88,11 @@ async fn device(host: u64, dir: Option<&Path>) -> io::Result<Arc<Tun>> {
     if let Some(dir) = dir {
         let namespace = dir.join("net");
         std::fs::write(&namespace, "")?;
-        run(Command::new("unshare").arg(format!("--net={}", namespace.display())).arg("true")).await?;
-        run(Command::new("ip").args(["link", "set", &name, "netns"]).arg(namespace)).await?;
+        run(async_command("unshare").arg(format!("--net={}", namespace.display())).arg("true")).await?;
+        run(async_command("ip").args(["link", "set", &name, "netns"]).arg(namespace)).await?;
     }
     let script = format!("ip link set lo up; ip address add {}/24 dev {name}; ip link set {name} up", address(host));
-    run(dir.map_or_else(|| Command::new("env"), inside).args(["sh", "-ec", &script])).await?;
+    run(dir.map_or_else(|| async_command("env"), inside).args(["sh", "-ec", &script])).await?;
     Ok(Arc::new(device))
 }
 

@@ -6,9 +6,9 @@ use super::quorum::Nodes;
 use super::site::{SIDECAR, STUCK, Site};
 use crate::cli::Cli;
 use crate::fleet;
+use consigner_testkit::process::async_command;
 use serde_json::Value;
 use std::time::Duration;
-use tokio::process::Command;
 use tokio::time::{sleep, timeout};
 
 /// After this the operator presses ctrl-c.
@@ -212,7 +212,7 @@ impl Site {
         self.stop_sidecar().await?;
         let urls: Vec<String> =
             [self.stray()].iter().chain(&members).map(|number| self.machine(*number).url()).collect();
-        let mut connect = Command::new(&self.binary);
+        let mut connect = async_command(&self.binary);
         connect.current_dir(self.dir.join("certs")).args(["connect", "--endpoint", &urls.join(",")]);
         connect.args(["--ca", "ca.pem", "--cert", "client.pem", "--key", "client-key.pem"]);
         self.sidecar = Some((spawn(&mut connect, &self.dir.join("sidecar.log"))?, members));

@@ -11,9 +11,9 @@ use crate::oracle::history::Clock;
 use crate::oracle::recorder::Address;
 use crate::oracle::{History, RequestRecorder, Step};
 use crate::perimeter::credentials::{Credentials, lay, pair};
-use crate::perimeter::pki::Subject;
 use crate::rng::Rng;
 use crate::storm::Targets;
+use consigner_testkit::pki::Subject;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -260,12 +260,12 @@ impl Site {
 }
 
 fn write_files(dir: &Path, numbers: impl Iterator<Item = u64>) -> Result<(), fleet::FleetError> {
-    let credentials = Credentials::new("partition")?;
-    let mut files = credentials.files_of(&[])?;
+    let credentials = Credentials::new("partition");
+    let mut files = credentials.files_of(&[]);
     for number in numbers {
         let subject = Subject::node(&format!("node{number}")).dns(&network::address(number));
-        files.extend(pair(&format!("node{number}/api"), credentials.servers.issue(&subject)?));
-        files.extend(pair(&format!("node{number}/peer"), credentials.peers.issue(&subject)?));
+        files.extend(pair(&format!("node{number}/api"), credentials.servers.issue(&subject)));
+        files.extend(pair(&format!("node{number}/peer"), credentials.peers.issue(&subject)));
     }
     files.extend(clients::files());
     files.push((SEALING_KEY.to_owned(), fleet::random_hex::<32>()?));

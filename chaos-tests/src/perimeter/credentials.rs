@@ -12,10 +12,10 @@
 //! identities/NAME{,-key}.pem          all other callers
 //! ```
 
-use super::pki::{Authority, Leaf, PkiError, Subject};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use consigner_net::ClientTls;
+use consigner_testkit::pki::{Authority, Leaf, Subject};
 use std::io::{self, Write as _};
 use std::os::unix::fs::OpenOptionsExt as _;
 use std::path::{Path, PathBuf};
@@ -39,9 +39,6 @@ const NODES: [u64; 3] = [1, 2, 3];
 /// Why a credential file could not be made.
 #[derive(Debug, thiserror::Error)]
 pub enum CredentialsError {
-    /// A certificate could not be issued.
-    #[error(transparent)]
-    Pki(#[from] PkiError),
     /// A file could not be written.
     #[error("{}", .path.display())]
     File {
@@ -65,52 +62,52 @@ pub struct Credentials {
 
 impl Credentials {
     /// Creates new authorities.
-    pub fn new(generation: &str) -> Result<Self, PkiError> {
-        Ok(Self {
-            servers: Authority::new(&format!("servers {generation}"))?,
-            clients: Authority::new(&format!("clients {generation}"))?,
-            peers: Authority::new(&format!("peers {generation}"))?,
-        })
+    pub fn new(generation: &str) -> Self {
+        Self {
+            servers: Authority::new(&format!("servers {generation}")),
+            clients: Authority::new(&format!("clients {generation}")),
+            peers: Authority::new(&format!("peers {generation}")),
+        }
     }
 
     /// Every file that a cluster needs at its start, by its path below the cluster's directory.
-    pub fn files(&self) -> Result<Vec<(String, String)>, PkiError> {
+    pub fn files(&self) -> Vec<(String, String)> {
         self.files_of(&NODES)
     }
 
     /// The same for a cluster of these nodes.
-    pub fn files_of(&self, nodes: &[u64]) -> Result<Vec<(String, String)>, PkiError> {
+    pub fn files_of(&self, nodes: &[u64]) -> Vec<(String, String)> {
         let mut files = vec![
             ("certs/ca.pem".to_owned(), self.servers.pem().to_owned()),
-            ("certs/ca-key.pem".to_owned(), self.servers.key_pem().to_owned()),
+            ("certs/ca-key.pem".to_owned(), self.servers.key_pem()),
             ("certs/clients-ca.pem".to_owned(), self.clients.pem().to_owned()),
-            ("certs/clients.crl".to_owned(), self.clients.revoked(&[])?),
+            ("certs/clients.crl".to_owned(), self.clients.revoked(&[])),
             ("certs/peers-ca.pem".to_owned(), self.peers.pem().to_owned()),
         ];
-        files.extend(pair("certs/client", self.clients.issue(&Subject::client(CLIENT))?));
-        files.extend(pair("certs/admin", self.clients.issue(&Subject::client(ADMIN))?));
-        files.extend(self.files_of_nodes(nodes)?);
-        Ok(files)
+        files.extend(pair("certs/client", self.clients.issue(&Subject::client(CLIENT))));
+        files.extend(pair("certs/admin", self.clients.issue(&Subject::client(ADMIN))));
+        files.extend(self.files_of_nodes(nodes));
+        files
     }
 
     /// The nodes' API and peer certificates.
-    pub fn node_files(&self) -> Result<Vec<(String, String)>, PkiError> {
+    pub fn node_files(&self) -> Vec<(String, String)> {
         self.files_of_nodes(&NODES)
     }
 
-    fn files_of_nodes(&self, nodes: &[u64]) -> Result<Vec<(String, String)>, PkiError> {
+    fn files_of_nodes(&self, nodes: &[u64]) -> Vec<(String, String)> {
         let mut files = Vec::new();
         for node in nodes {
             let subject = Subject::node(&format!("node{node}"));
-            files.extend(pair(&format!("node{node}/api"), self.servers.issue(&subject)?));
-            files.extend(pair(&format!("node{node}/peer"), self.peers.issue(&subject)?));
+            files.extend(pair(&format!("node{node}/api"), self.servers.issue(&subject)));
+            files.extend(pair(&format!("node{node}/peer"), self.peers.issue(&subject)));
         }
-        Ok(files)
+        files
     }
 
     /// Issues a client certificate and writes it to the cluster's directory.
     pub fn client(&self, dir: &Path, stem: &str, subject: &Subject) -> Result<Identity, CredentialsError> {
-        identity(dir, stem, self.clients.issue(subject)?)
+        identity(dir, stem, self.clients.issue(subject))
     }
 }
 

@@ -1,6 +1,5 @@
 //! A minimal issuer of EdDSA access tokens (JWT) for tests.
 
-use super::pki::PkiError;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use rcgen::{KeyPair, PKCS_ED25519, PublicKeyData as _, SigningKey as _};
@@ -20,9 +19,9 @@ pub struct Issuer {
 
 impl Issuer {
     /// Creates an issuer with a new key of this id.
-    pub fn new(key_id: &'static str) -> Result<Self, PkiError> {
+    pub fn new(key_id: &'static str) -> Result<Self, rcgen::Error> {
         let key = KeyPair::generate_for(&PKCS_ED25519);
-        Ok(Self { key: key.map_err(|source| PkiError { name: key_id.to_owned(), source })?, key_id })
+        Ok(Self { key: key?, key_id })
     }
 
     /// Its public key as a JWKS.
@@ -34,11 +33,11 @@ impl Issuer {
     }
 
     /// Signs a token with these claims.
-    pub fn token(&self, claims: &Value) -> Result<String, PkiError> {
+    pub fn token(&self, claims: &Value) -> Result<String, rcgen::Error> {
         let head = json!({"alg": "EdDSA", "typ": "JWT", "kid": self.key_id});
         let signed = format!("{}.{}", encoded(&head), encoded(claims));
         let signature = self.key.sign(signed.as_bytes());
-        let signature = signature.map_err(|source| PkiError { name: self.key_id.to_owned(), source })?;
+        let signature = signature?;
         Ok(format!("{signed}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 }

@@ -7,11 +7,10 @@ pub mod caller;
 pub mod credentials;
 pub mod jwt;
 pub mod outside;
-pub mod pki;
 pub mod relay;
 
 pub use caller::{Call, CallOutcome, Caller};
+pub use consigner_testkit::pki::{Authority, Leaf, Subject};
 pub use credentials::{Credentials, Identity};
 pub use outside::{Tool, ToolOutput};
-pub use pki::{Authority, Leaf, PkiError, Subject};
 pub use relay::Relay;

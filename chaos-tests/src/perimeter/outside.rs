@@ -1,12 +1,13 @@
-//! Runs third-party programs from `PATH` as clients. A missing one is reported in a line that starts with `SKIPPED`.
+//! Runs third-party programs from `PATH` as clients.
 
+use consigner_testkit::need;
+use consigner_testkit::process::async_command;
 use std::ffi::OsStr;
 use std::io;
 use std::path::PathBuf;
 use std::process::Stdio;
 use std::time::Duration;
 use tokio::io::AsyncWriteExt as _;
-use tokio::process::Command;
 use tokio::time::timeout;
 
 /// Java compiles its file first; on a loaded machine that takes long.
@@ -28,22 +29,17 @@ pub struct ToolOutput {
 }
 
 impl Tool {
-    /// Searches `PATH`; if the program is missing, prints which test is skipped.
+    /// Requires the program for the calling test.
     #[must_use]
-    #[expect(clippy::print_stderr, reason = "whoever runs the tests must see what was not tested")]
-    pub fn find(name: &str, test: &str) -> Option<Self> {
-        let found = find(name);
-        if found.is_none() {
-            eprintln!("SKIPPED: {test}: {name} is not in PATH");
-        }
-        found.map(|file| Self { file })
+    pub fn need(name: &str) -> Self {
+        Self { file: need::program(name) }
     }
 
     /// Runs the program with `input` on its standard input.
     pub async fn run<A: AsRef<OsStr>>(&self, arguments: &[A], input: &str) -> io::Result<ToolOutput> {
-        let mut command = Command::new(&self.file);
+        let mut command = async_command(&self.file);
         command.args(arguments).stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
-        let mut process = command.kill_on_drop(true).spawn()?;
+        let mut process = command.spawn()?;
         if let Some(mut stdin) = process.stdin.take() {
             // A program that has already failed reads nothing.
             let _not_read = stdin.write_all(input.as_bytes()).await;

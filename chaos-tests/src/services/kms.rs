@@ -1,11 +1,9 @@
 //! AWS KMS, played by moto.
 
 use super::{Service, ServiceError};
+use consigner_testkit::server::Server;
 use rustix::process::Signal;
 use serde_json::json;
-
-/// Names the program.
-const VARIABLE: &str = "CONSIGNER_MOTO";
 
 /// The keys' region; moto accepts any.
 pub const REGION: &str = "us-east-1";
@@ -24,8 +22,7 @@ pub struct Kms {
 impl Kms {
     /// Starts the service and creates the key.
     pub async fn start() -> Result<Self, ServiceError> {
-        let arguments = |port: u16| vec!["-H".to_owned(), "127.0.0.1".to_owned(), "-p".to_owned(), port.to_string()];
-        let service = Service::start("moto_server", VARIABLE, arguments, "/moto-api/data.json").await?;
+        let service = Service { server: Server::moto() };
         let headers = [
             ("Authorization", SCOPE),
             ("X-Amz-Target", "TrentService.CreateKey"),
@@ -39,7 +36,7 @@ impl Kms {
     /// The section `aws-kms` of a node's configuration, in one line.
     #[must_use]
     pub fn section(&self) -> String {
-        format!("{{key-id: {}, region: {REGION}, endpoint: \"{}\"}}", self.key_id, self.service.url())
+        format!("{{key-id: {}, region: {REGION}, endpoint: \"{}\"}}", self.key_id, self.service.server.url())
     }
 
     /// Credentials for the standard provider chain, set so that it does not wait for an instance role.
@@ -52,11 +49,11 @@ impl Kms {
 
     /// From now on it accepts connections and answers nothing.
     pub fn hang(&self) {
-        self.service.signal(Signal::STOP);
+        self.service.server.signal(Signal::STOP);
     }
 
     /// It answers again.
     pub fn go_on(&self) {
-        self.service.signal(Signal::CONT);
+        self.service.server.signal(Signal::CONT);
     }
 }

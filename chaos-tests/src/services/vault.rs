@@ -1,10 +1,9 @@
 //! Vault's transit engine, played by OpenBao.
 
 use super::{Service, ServiceError};
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::server::Server;
 use serde_json::{Value, json};
-
-/// Names the program.
-const VARIABLE: &str = "CONSIGNER_BAO";
 
 /// The development server's root token; no node gets it.
 const ROOT: &str = "root";
@@ -28,11 +27,7 @@ pub struct Vault {
 impl Vault {
     /// Starts the service and creates the key, policy and token.
     pub async fn start() -> Result<Self, ServiceError> {
-        let arguments = |port: u16| {
-            let listen = format!("-dev-listen-address=127.0.0.1:{port}");
-            vec!["server".to_owned(), "-dev".to_owned(), format!("-dev-root-token-id={ROOT}"), listen]
-        };
-        let service = Service::start("bao", VARIABLE, arguments, "/v1/sys/health").await?;
+        let service = Service { server: Server::bao(reserve_nodes(1), &[]) };
         let mut vault = Self { service, token: String::new() };
         vault.operate("POST", "/v1/sys/mounts/transit", json!({"type": "transit"})).await?;
         vault.operate("POST", &format!("/v1/transit/keys/{KEY}"), json!({})).await?;
@@ -46,7 +41,7 @@ impl Vault {
     /// The section `vault-transit` of a node's configuration, in one line; the token is in `token_file`.
     #[must_use]
     pub fn section(&self, token_file: &str) -> String {
-        format!("{{address: \"{}\", key: {KEY}, auth: token, token-file: \"{token_file}\"}}", self.service.url())
+        format!("{{address: \"{}\", key: {KEY}, auth: token, token-file: \"{token_file}\"}}", self.service.server.url())
     }
 
     /// The token of the nodes.

@@ -1,9 +1,11 @@
 //! The audit log of a live cluster: every node records its requests, the chain verifies, and tampering is detected.
 
-use crate::common::{Dev, START, STOP, deployment, eventually, free_base_port, mainnet, output};
+use crate::common::{STOP, deployment, mainnet, output, start_dev};
 use consigner_api::client::{ClusterClient, keys};
 use consigner_devnet::signing::{Chain, Duty, Signed, public_keys, sign};
 use consigner_rules::PublicKey;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::wait::eventually;
 use http::StatusCode;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -85,7 +87,7 @@ fn lines_of_each_node(dir: &Path, deleted: &[PublicKey]) {
 
 /// Waits until the cluster has an anchor of every node. Until then, nodes without one count as foreign.
 fn until_anchored(dir: &Path) {
-    let answer = eventually("an anchor of every node", START, || {
+    let answer = eventually("an anchor of every node", || {
         let (code, answer) = verified(&["--dir", dir.to_str().unwrap()]);
         (code == 0 || !answer.to_string().contains("foreign: "))
             .then_some((code, answer))
@@ -108,8 +110,8 @@ fn newest(data: &Path) -> PathBuf {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_node_records_what_it_was_asked_and_tampering_is_named() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_base_port(3).to_string();
-    let mut dev = Dev::start(dir.path(), &["--base-port", &port, "--validators", "4"]);
+    let port = reserve_nodes(3).to_string();
+    let mut dev = start_dev(dir.path(), &["--base-port", &port, "--validators", "4"]);
     dev.until_ready();
     let (chain, cluster) = (mainnet(), deployment(dir.path()));
     let (signer, admin) = (cluster.signer(1).unwrap(), cluster.admin().unwrap());
@@ -159,9 +161,9 @@ fn tampered_at_rest(dir: &Path) {
 fn wiped_and_started(dir: &Path, port: &str) {
     let data = data_dir(dir, 3);
     std::fs::remove_dir_all(data.join("audit")).unwrap();
-    let mut dev = Dev::start(dir, &["--base-port", port]);
+    let mut dev = start_dev(dir, &["--base-port", port]);
     dev.until_ready();
-    let says = eventually("the node notices", START, || {
+    let says = eventually("the node notices", || {
         let lines = shown(&["--data-dir", data.to_str().unwrap(), "--all"]);
         lines.into_iter().find(|line| line["why"] == "break")
     });

@@ -1,6 +1,10 @@
 //! `consigner bench` beside a real Postgres and beside another program.
 
-use crate::common::{Dev, START, STOP, TEST_OVERLAY, consigner, deployment, eventually, free_base_port, output};
+use crate::common::{STOP, consigner, deployment, output, start_dev};
+use consigner_testkit::need;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::settings::with_test_defaults;
+use consigner_testkit::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt as _;
@@ -44,7 +48,6 @@ fn assert_nothing_is_left(dir: &str) {
 
 /// The run itself fails unless Postgres refuses a double vote and both kinds of surround vote.
 #[test]
-#[expect(clippy::print_stderr, reason = "what is skipped must be seen")]
 fn one_command_compares_with_postgres_and_leaves_nothing() {
     let empty = tempfile::tempdir().unwrap();
     let arguments = ["--compare-postgres", "--validators", "128", "--slots", "2", "--kills", "0", "--json"];
@@ -53,7 +56,7 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
     let progress = String::from_utf8(ended.stderr).unwrap();
     if progress.contains("needs initdb") || progress.contains("built without Postgres") {
         assert_eq!(ended.status.code(), Some(1));
-        return eprintln!("SKIPPED: {progress}");
+        need::missing("postgres", progress.trim());
     }
     let report: Value = serde_json::from_slice(&ended.stdout).expect(&progress);
     let columns = report["comparison"]["columns"].as_array().unwrap();
@@ -78,8 +81,8 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
 #[test]
 fn a_running_cluster_is_measured_alone_and_beside_another_program() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_base_port(1).to_string();
-    let mut dev = Dev::start(dir.path(), &["--base-port", &port, "--nodes", "1", "--validators", "96"]);
+    let port = reserve_nodes(1).to_string();
+    let mut dev = start_dev(dir.path(), &["--base-port", &port, "--nodes", "1", "--validators", "96"]);
     dev.until_ready();
     let before = deployment(dir.path());
     let bench = ["bench", "--dir", dir.path().to_str().unwrap(), "--slots", "2"];
@@ -91,7 +94,7 @@ fn a_running_cluster_is_measured_alone_and_beside_another_program() {
     assert_eq!(report["batch"], 2);
 
     let overlay = dir.path().join("overlay.yaml");
-    std::fs::write(&overlay, TEST_OVERLAY).unwrap();
+    std::fs::write(&overlay, with_test_defaults("")).unwrap();
     let patient = script(dir.path(), &format!("exec '{PROGRAM}' \"$@\" --config-overlay '{}'", overlay.display()));
     let (code, table, progress) = output(&[&bench[..], &["--against", &patient]].concat());
     assert_eq!(code, 0, "{table}{progress}");
@@ -110,11 +113,11 @@ fn a_running_cluster_is_measured_alone_and_beside_another_program() {
 #[test]
 fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_base_port(1).to_string();
+    let port = reserve_nodes(1).to_string();
     let bench = ["bench", "--dir", dir.path().to_str().unwrap(), "--slots", "2", "--compare-keyholder"];
     let cluster = ["--base-port", &port, "--nodes", "1", "--validators", "32"];
 
-    let mut dev = Dev::start(dir.path(), &cluster);
+    let mut dev = start_dev(dir.path(), &cluster);
     dev.until_ready();
     let (code, json, progress) = output(&[&bench[..], &["--json"]].concat());
     assert_eq!(code, 0, "{json}{progress}");
@@ -134,7 +137,7 @@ fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
     dev.signal(Signal::TERM);
     dev.ended(STOP);
 
-    let mut dev = Dev::start(dir.path(), &[&cluster[..], &["--keyholder"]].concat());
+    let mut dev = start_dev(dir.path(), &[&cluster[..], &["--keyholder"]].concat());
     dev.until_ready();
     let (code, table, progress) = output(&bench);
     assert_eq!(code, 0, "{table}{progress}");
@@ -153,12 +156,12 @@ fn no_server_outlives_a_comparison_that_is_interrupted_or_killed() {
         let mut command = bench(dir.path(), &["--against", PROGRAM, "--validators", "4", "--slots", "1000000"]);
         let mut running = command.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap();
         let line = || std::fs::read_to_string(&log).ok().filter(|progress| progress.ends_with('\n'));
-        let scratch = scratch(&eventually("the first line", START, line));
-        eventually("the nodes", START, || (processes_in(&scratch).len() > 3).then_some(()));
+        let scratch = scratch(&eventually("the first line", line));
+        eventually("the nodes", || (processes_in(&scratch).len() > 3).then_some(()));
         kill_process(Pid::from_child(&running), signal).unwrap();
         let status = running.wait().unwrap();
         if signal == Signal::KILL {
-            eventually("the end of the servers", STOP, || processes_in(&scratch).is_empty().then_some(()));
+            eventually("the end of the servers", || processes_in(&scratch).is_empty().then_some(()));
             std::fs::remove_dir_all(&scratch).unwrap();
         } else {
             assert_eq!(status.code(), Some(1));

@@ -1,15 +1,16 @@
 //! `consigner cluster` and a growing `consigner dev`, as an operator uses them: the real binary, real processes.
 
-use crate::common::{
-    Dev, END, START, STOP, consigner, deployment, eventually, free_base_port, mainnet, output, patiently,
-};
+use crate::common::{START, STOP, consigner, deployment, mainnet, output, patiently, start_dev};
 use consigner_api::wire::{IdleReason, IdleReport};
 use consigner_devnet::signing::{Duty, Vote};
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
+use consigner_testkit::wait::eventually;
 use rustix::process::Signal;
 use serde_json::Value;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 /// Runs `consigner cluster ARGUMENTS --dir DIR`.
 fn cluster(dir: &Path, arguments: &[&str]) -> (i32, String, String) {
@@ -36,18 +37,18 @@ fn voters(status: &Value) -> Vec<u64> {
 fn a_development_cluster_grows_and_its_members_are_changed() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let port = free_base_port(4).to_string();
-    let mut dev = Dev::start(dir, &["--nodes", "1", "--base-port", &port, "--validators", "2"]);
+    let port = reserve_nodes(4).to_string();
+    let mut dev = start_dev(dir, &["--nodes", "1", "--base-port", &port, "--validators", "2"]);
     dev.until_ready();
     dev.signal(Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0));
     drop(dev);
 
-    let mut dev = Dev::start(dir, &["--nodes", "3", "--validators", "2"]);
+    let mut dev = start_dev(dir, &["--nodes", "3", "--validators", "2"]);
     dev.until_ready();
     assert_eq!(deployment(dir).nodes.iter().map(|node| node.id).collect::<Vec<_>>(), [1, 2, 3]);
     // On a loaded machine a slow node is left out of the status, or suspects its leader.
-    let status = eventually("a status of all nodes", START, || {
+    let status = eventually("a status of all nodes", || {
         let status = json(dir, &["status"]);
         let is_ready = |node: &Value| node["status"]["ready"] == true && node["status"]["keys"] == 2;
         status["nodes"].as_array()?.iter().all(is_ready).then_some(status)
@@ -68,13 +69,13 @@ fn a_development_cluster_grows_and_its_members_are_changed() {
     refusals(dir);
     watch(dir);
 
-    let (from, to) = eventually("a leader", END, || {
+    let (from, to) = eventually("a leader", || {
         let status = json(dir, &["status"]);
         let leader = status["nodes"].as_array()?.iter().find_map(|node| node["status"]["leader"].as_u64())?;
         Some((leader, leader % 3 + 1))
     });
     // Leadership may move by itself meanwhile.
-    let made = eventually("a transfer", START, || {
+    let made = eventually("a transfer", || {
         let (code, stdout, _) = cluster(dir, &["transfer-leader", "--to", &to.to_string(), "--json"]);
         (code == 0).then(|| serde_json::from_str::<Value>(&stdout).unwrap())
     });
@@ -84,7 +85,7 @@ fn a_development_cluster_grows_and_its_members_are_changed() {
     assert_eq!(code, 0, "{stdout}{stderr}");
     assert!(stdout.contains("node 3 is out") && stdout.contains("warning: 2 voters"), "{stdout}");
     // The supervisor notices, and updates the file that the commands read.
-    eventually("two nodes in cluster.json", END, || (deployment(dir).nodes.len() == 2).then_some(()));
+    eventually("two nodes in cluster.json", || (deployment(dir).nodes.len() == 2).then_some(()));
     assert_eq!(voters(&json(dir, &["status"])), [1, 2]);
     dev.signal(Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0));
@@ -118,7 +119,7 @@ fn refusals(dir: &Path) {
     ];
     for (arguments, expected, says) in cases {
         // While there is briefly no leader, that is the reason for the refusal.
-        eventually("the refusal for its own reason", START, || {
+        eventually("the refusal for its own reason", || {
             let (code, stdout, stderr) = cluster(dir, arguments);
             let is_it = code == expected && stderr.contains(says);
             let is_passing = stderr.contains("no leader") || stderr.contains("quorum");
@@ -132,17 +133,17 @@ fn refusals(dir: &Path) {
 fn watch(dir: &Path) {
     let mut command = consigner();
     command.args(["cluster", "status", "--watch", "--dir"]).arg(dir).stdout(Stdio::piped());
-    let mut child = command.spawn().unwrap();
+    let mut child = command.spawn().map(Process).unwrap();
     let lines = BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok);
     let tables = lines.filter(|line| line.starts_with("NODE") && line.contains("LAG")).take(2).count();
     assert_eq!(tables, 2);
     consigner_devnet::dev::signal_pid(child.id(), Signal::INT);
-    let status = eventually("the end of the watch", START, || child.try_wait().unwrap());
+    let status = eventually("the end of the watch", || child.try_wait().unwrap());
     assert_eq!(status.code(), Some(0));
 }
 
 /// A node that is run by hand; killed when the test ends.
-struct Node(Child);
+struct Node(Process);
 
 impl Node {
     /// Runs node `id` of a development cluster's directory, and waits until it listens.
@@ -150,19 +151,10 @@ impl Node {
         let log = std::fs::File::options().append(true).open(dir.join(format!("node{id}/log"))).unwrap();
         let mut command = consigner();
         command.args(["run", "--config"]).arg(dir.join(format!("node{id}/config.yaml"))).args(flags);
-        let node = Self(command.env("CONSIGNER_ENDPOINT", "elsewhere:1").stderr(log).spawn().unwrap());
+        let node = Self(command.env("CONSIGNER_ENDPOINT", "elsewhere:1").stderr(log).spawn().map(Process).unwrap());
         let url = deployment(dir).node(id).unwrap().api_url.clone();
-        eventually("a status", START, || {
-            (by_profile(dir, &["cluster", "status", "--endpoint", &url]).0 != 1).then_some(())
-        });
+        eventually("a status", || (by_profile(dir, &["cluster", "status", "--endpoint", &url]).0 != 1).then_some(()));
         node
-    }
-}
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ended = self.0.kill();
-        let _reaped = self.0.wait();
     }
 }
 
@@ -174,14 +166,14 @@ fn by_profile(dir: &Path, arguments: &[&str]) -> (i32, String) {
 
 /// Repeats a command until it succeeds: an election may intervene.
 fn done(dir: &Path, arguments: &[&str]) -> String {
-    eventually(&arguments.join(" "), START, || Some(by_profile(dir, arguments)).filter(|(code, _)| *code == 0)).1
+    eventually(&arguments.join(" "), || Some(by_profile(dir, arguments)).filter(|(code, _)| *code == 0)).1
 }
 
 #[test]
 fn a_machine_gets_a_new_disk_while_its_endpoint_is_first_in_the_profile() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let mut dev = Dev::start(dir, &["--base-port", &free_base_port(3).to_string(), "--validators", "2"]);
+    let mut dev = start_dev(dir, &["--base-port", &reserve_nodes(3).to_string(), "--validators", "2"]);
     dev.until_ready();
     let (code, _, stderr) = output(&["cluster", "status", "--endpoint", "http://127.0.0.1:1"]);
     assert!(code == 2 && stderr.contains("write https://127.0.0.1:1"), "{stderr}");
@@ -219,8 +211,7 @@ fn a_machine_gets_a_new_disk_while_its_endpoint_is_first_in_the_profile() {
 async fn an_idle_validator_is_named_until_it_attests() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
-    let mut dev =
-        Dev::start(dir, &["--nodes", "1", "--base-port", &free_base_port(1).to_string(), "--validators", "3"]);
+    let mut dev = start_dev(dir, &["--nodes", "1", "--base-port", &reserve_nodes(1).to_string(), "--validators", "3"]);
     dev.until_ready();
     let signer = deployment(dir).signer(1).unwrap();
     let chain = mainnet();
@@ -251,7 +242,7 @@ async fn an_idle_validator_is_named_until_it_attests() {
     let (_, text, _) = output(&["keys", "list", "--idle", "--dir", dir.to_str().unwrap()]);
     assert!(text.contains(after[0].last_time.as_ref().unwrap()) && text.contains("2 of 3 validators"), "{text}");
     let expected = ["consigner_validators_idle 2".to_owned(), named(keys[1]), named(keys[2])];
-    eventually("the end of a series", START, || (gauges() == expected).then_some(()));
+    eventually("the end of a series", || (gauges() == expected).then_some(()));
 }
 
 fn scrape(url: &str) -> String {

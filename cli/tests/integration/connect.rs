@@ -1,8 +1,6 @@
 //! `consigner connect` as a validator client sees it: the real binary in front of a real cluster that loses nodes.
 
-use crate::common::{
-    Dev, END, START, STOP, attestation, consigner, deployment, eventually, free_base_port, mainnet, output,
-};
+use crate::common::{STOP, attestation, consigner, deployment, mainnet, output, start_dev};
 use bytes::Bytes;
 use consigner_devnet::deployment::Deployment;
 use consigner_devnet::dev::signal_pid;
@@ -14,13 +12,17 @@ use consigner_keys::{Keystore, Password};
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_rules::{PublicKey, Signature};
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
+use consigner_testkit::wait::Deadline;
+use consigner_testkit::wait::eventually;
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
 use http::{HeaderValue, Method, StatusCode};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -33,7 +35,7 @@ const CLIENT_DEADLINE: Duration = Duration::from_secs(90);
 
 /// A running `consigner connect`; killed if the test forgets it.
 struct Sidecar {
-    child: Child,
+    child: Process,
     url: String,
     key_manager: Option<String>,
 }
@@ -50,7 +52,7 @@ impl Sidecar {
         if !nodes.contains(&"--listen") {
             command.args(["--listen", "127.0.0.1:0"]);
         }
-        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+        let mut child = command.stdout(Stdio::piped()).spawn().map(Process).unwrap();
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines();
         let line = lines.next().unwrap().unwrap();
         let url = line.strip_prefix("connect: listening on ").and_then(|rest| rest.split_once(", "));
@@ -62,13 +64,6 @@ impl Sidecar {
 
     fn ended(&mut self) -> Option<i32> {
         self.child.try_wait().unwrap().map(|status| status.code().unwrap_or(-1))
-    }
-}
-
-impl Drop for Sidecar {
-    fn drop(&mut self) {
-        let _ended = self.child.kill();
-        let _reaped = self.child.wait();
     }
 }
 
@@ -149,10 +144,9 @@ impl Load {
     /// Waits for this many more signatures.
     async fn goes_on(&self, further: u64) {
         let wanted = self.signed.load(Ordering::Relaxed) + further;
-        let until = Instant::now() + DEADLINE;
+        let deadline = Deadline::default();
         while self.signed.load(Ordering::Relaxed) < wanted && !self.task.is_finished() {
-            assert!(Instant::now() < until, "nothing is signed any more");
-            tokio::time::sleep(Duration::from_millis(10)).await;
+            deadline.pause("nothing is signed any more").await;
         }
     }
 
@@ -168,8 +162,8 @@ impl Load {
 #[expect(clippy::print_stderr, reason = "the longest wait is worth reading, and no test may depend on it")]
 async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_base_port(3).to_string();
-    let mut dev = Dev::start(dir.path(), &["--base-port", &port, "--validators", "4"]);
+    let port = reserve_nodes(3).to_string();
+    let mut dev = start_dev(dir.path(), &["--base-port", &port, "--validators", "4"]);
     dev.until_ready();
     let cluster = deployment(dir.path());
     let mut sidecar = Sidecar::start(dir.path());
@@ -212,7 +206,7 @@ async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
     signal_pid(sidecar.child.id(), Signal::HUP);
     client.sign(keys[0], 100).await;
     signal_pid(sidecar.child.id(), Signal::TERM);
-    assert_eq!(eventually("the end of the sidecar", END, || sidecar.ended()), 0);
+    assert_eq!(eventually("the end of the sidecar", || sidecar.ended()), 0);
 }
 
 /// `cluster init` was run twice: both clusters hold the keys, and neither knows what the other signed.
@@ -220,8 +214,8 @@ async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
 async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
     let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let start = |dir: &Path, nodes: &str| {
-        let port = free_base_port(3).to_string();
-        let mut dev = Dev::start(dir, &["--nodes", nodes, "--base-port", &port, "--validators", "1"]);
+        let port = reserve_nodes(3).to_string();
+        let mut dev = start_dev(dir, &["--nodes", nodes, "--base-port", &port, "--validators", "1"]);
         dev.until_ready();
         (dev, deployment(dir))
     };
@@ -250,7 +244,7 @@ async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
     };
     let admin = access("admin");
     let status: Vec<&str> = ["cluster", "status"].into_iter().chain(admin.iter().map(String::as_str)).collect();
-    let (code, text) = eventually("an instance of every cluster", START, || {
+    let (code, text) = eventually("an instance of every cluster", || {
         let (code, text, _) = output(&status);
         (text.matches(", instance 0x").count() == 4).then_some((code, text))
     });
@@ -281,7 +275,7 @@ async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
     let dir = tempfile::tempdir().unwrap();
     let files = tempfile::tempdir().unwrap();
     // The ports of a second node are for the two listeners.
-    let port = free_base_port(2);
+    let port = reserve_nodes(2);
     let own = format!("127.0.0.1:{}", port + 10);
     let plain = format!("127.0.0.1:{}", port + 11);
     let token = files.path().join("token");
@@ -294,7 +288,7 @@ async fn a_plain_tool_imports_signs_and_deletes_on_one_address() {
     let port = port.to_string();
     let overlay = overlay.to_str().unwrap();
     let flags = ["--nodes", "1", "--base-port", &port, "--validators", "1", "--config-overlay", overlay];
-    let mut dev = Dev::start(dir.path(), &flags);
+    let mut dev = start_dev(dir.path(), &flags);
     dev.until_ready();
     let own = format!("https://{own}");
     let flags = [

@@ -1,10 +1,12 @@
 //! `consigner dev` as a user runs it: the real binary, real processes, real files.
 
-use crate::common::{
-    Dev, START, STOP, alive, attestation, deployment, eventually, free_base_port, mainnet, output, patiently,
-};
+use crate::common::{START, STOP, attestation, deployment, mainnet, output, patiently, start_dev};
 use consigner_devnet::faults;
 use consigner_devnet::signing::{Signed, public_keys};
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::alive;
+use consigner_testkit::process::command;
+use consigner_testkit::wait::eventually;
 use rustix::process::Signal;
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -17,8 +19,8 @@ fn pids(dir: &Path) -> Vec<u32> {
 async fn a_cluster_starts_signs_survives_a_kill_stops_and_resumes() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("foreign.txt"), "kept").unwrap();
-    let port = free_base_port(3).to_string();
-    let mut dev = Dev::start(dir.path(), &["--base-port", &port, "--validators", "3"]);
+    let port = reserve_nodes(3).to_string();
+    let mut dev = start_dev(dir.path(), &["--base-port", &port, "--validators", "3"]);
     dev.until_ready();
     assert_eq!(dev.printed.iter().filter(|line| line.starts_with("ready")).count(), 1);
 
@@ -50,7 +52,7 @@ async fn a_cluster_starts_signs_survives_a_kill_stops_and_resumes() {
     drop(dev);
 
     // The second start finds the same cluster, adds keys, and still knows what was signed.
-    let mut dev = Dev::start(dir.path(), &["--validators", "5"]);
+    let mut dev = start_dev(dir.path(), &["--validators", "5"]);
     dev.until_ready();
     let signer = deployment(dir.path()).signer(2).unwrap().following(true);
     assert_eq!(public_keys(&signer).await.unwrap().len(), 5);
@@ -62,17 +64,17 @@ async fn a_cluster_starts_signs_survives_a_kill_stops_and_resumes() {
     let children = pids(dir.path());
     dev.signal(Signal::KILL);
     let gone = || children.iter().all(|pid| !alive(*pid)).then_some(());
-    eventually("the end of the orphans", STOP, gone);
+    eventually("the end of the orphans", gone);
 }
 
 fn commands_answer(dir: &Path) {
     let text = dir.to_str().unwrap();
     // On a loaded machine a slow node is left out of the status, or suspects its leader.
-    eventually("a status of all nodes", START, || {
+    eventually("a status of all nodes", || {
         let (code, stdout, _) = output(&["cluster", "status", "--dir", text]);
         (code == 0 && stdout.contains("leader") && stdout.matches("follower").count() == 2).then_some(())
     });
-    eventually("the same as JSON", START, || {
+    eventually("the same as JSON", || {
         let (code, stdout, _) = output(&["cluster", "status", "--dir", text, "--json"]);
         let status: serde_json::Value = serde_json::from_str(&stdout).unwrap();
         (code == 0 && status["nodes"].as_array().unwrap().len() == 3).then_some(())
@@ -107,12 +109,12 @@ fn commands_answer(dir: &Path) {
 #[test]
 fn the_tour_holds_on_one_directory_with_keyholders_and_then_without() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_base_port(3).to_string();
+    let port = reserve_nodes(3).to_string();
     let raw_keys = dir.path().join("raw-keys");
     std::fs::write(&raw_keys, format!("# one key\n0x{}01\n", "00".repeat(31))).unwrap();
     let arguments = ["--base-port", &port, "--validators", "0", "--raw-keys", raw_keys.to_str().unwrap(), "--tour"];
     for (flags, promises) in [(&["--keyholder"][..], 12), (&[], 11)] {
-        let mut dev = Dev::start(dir.path(), &[&arguments, flags].concat());
+        let mut dev = start_dev(dir.path(), &[&arguments, flags].concat());
         let status = dev.ended(START);
         let printed = dev.printed.join("\n");
         assert_eq!(status.code(), Some(0), "{printed}");
@@ -125,8 +127,8 @@ fn the_tour_holds_on_one_directory_with_keyholders_and_then_without() {
 #[test]
 fn a_cluster_of_one_takes_the_tour_too() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_base_port(1).to_string();
-    let mut dev = Dev::start(dir.path(), &["--nodes", "1", "--base-port", &port, "--tour"]);
+    let port = reserve_nodes(1).to_string();
+    let mut dev = start_dev(dir.path(), &["--nodes", "1", "--base-port", &port, "--tour"]);
     let status = dev.ended(START);
     assert_eq!(status.code(), Some(0), "{:#?}", dev.printed);
 }
@@ -134,13 +136,11 @@ fn a_cluster_of_one_takes_the_tour_too() {
 #[test]
 fn a_port_that_is_taken_is_said_and_dev_still_stops() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_base_port(1);
+    let port = reserve_nodes(1);
     let _taken = std::net::TcpListener::bind(("127.0.0.1", port)).unwrap();
-    let mut dev = Dev::start(dir.path(), &["--nodes", "1", "--base-port", &port.to_string()]);
+    let mut dev = start_dev(dir.path(), &["--nodes", "1", "--base-port", &port.to_string()]);
     let log = dir.path().join("node1/log");
-    eventually("the complaint", START, || {
-        std::fs::read_to_string(&log).ok().filter(|log| log.contains("cannot listen on"))
-    });
+    eventually("the complaint", || std::fs::read_to_string(&log).ok().filter(|log| log.contains("cannot listen on")));
     dev.signal(Signal::INT);
     assert_eq!(dev.ended(STOP).code(), Some(0));
 }
@@ -161,9 +161,9 @@ fn an_overlay_that_no_node_would_take_is_said_at_once() {
 #[test]
 fn a_start_that_died_before_it_noted_the_initialisation_is_resumed() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_base_port(1).to_string();
+    let port = reserve_nodes(1).to_string();
     for _ in 0..2 {
-        let mut dev = Dev::start(dir.path(), &["--nodes", "1", "--base-port", &port]);
+        let mut dev = start_dev(dir.path(), &["--nodes", "1", "--base-port", &port]);
         dev.until_ready();
         dev.signal(Signal::TERM);
         assert_eq!(dev.ended(STOP).code(), Some(0), "{:#?}", dev.printed);
@@ -179,14 +179,14 @@ fn the_request_in_the_readme_is_signed_and_its_rival_refused() {
     let readme = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md")).unwrap();
     let script = readme.split_once("<!-- readme: sign -->\n```sh\n").unwrap().1.split_once("```").unwrap().0;
     let dir = tempfile::tempdir().unwrap();
-    let port = free_base_port(3);
-    let mut dev = Dev::start(&dir.path().join("consigner-dev"), &["--base-port", &port.to_string()]);
+    let port = reserve_nodes(3);
+    let mut dev = start_dev(&dir.path().join("consigner-dev"), &["--base-port", &port.to_string()]);
     dev.until_ready();
     let script = script.replace("127.0.0.1:9010", &format!("127.0.0.1:{}", port + 10));
     let answers = |script: &str, expected: &str| {
         // A busy machine may answer 503 first.
-        eventually(expected, START, || {
-            let mut shell = std::process::Command::new("sh");
+        eventually(expected, || {
+            let mut shell = command("/bin/sh");
             let output = shell.args(["-c", script]).env("no_proxy", "*").current_dir(&dir).output().unwrap();
             String::from_utf8_lossy(&output.stdout).contains(expected).then_some(())
         });

@@ -1,8 +1,11 @@
 //! `consigner doctor`: a bad configuration, a careful one, a running cluster.
 
-use crate::common::{Dev, START, deployment, eventually, free_base_port, output};
+use crate::common::{deployment, output, start_dev};
 use consigner_node::certs::CertificateDir;
-use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair};
+use consigner_testkit::pki::{Authority, Subject};
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::wait::eventually;
+use rcgen::CertificateParams;
 use serde_json::Value;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt as _;
@@ -164,29 +167,21 @@ fn what_cannot_be_examined_is_a_matter_of_usage() {
 }
 
 /// A CA of a short life and a certificate of a shorter one, as an operator's own PKI would make them.
-fn authority(place: &Place, name: &str) -> CertifiedIssuer<'static, KeyPair> {
-    let mut params = parameters(name, &[], 3650);
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    let authority = CertifiedIssuer::self_signed(params, KeyPair::generate().unwrap()).unwrap();
-    place.write(&format!("{name}.pem"), &authority.pem(), 0o644);
+fn authority(place: &Place, name: &str) -> Authority {
+    let authority = Authority::new_with(name, None, |params| valid_for(params, 3650));
+    place.write(&format!("{name}.pem"), authority.pem(), 0o644);
     authority
 }
 
-fn leaf(place: &Place, authority: &CertifiedIssuer<'static, KeyPair>, file: &str, name: &str, hosts: &[&str]) {
-    let key = KeyPair::generate().unwrap();
-    let certificate = parameters(name, hosts, 90).signed_by(&key, authority).unwrap();
-    place.write(&format!("{file}.pem"), &certificate.pem(), 0o644);
-    place.write(&format!("{file}-key.pem"), &key.serialize_pem(), 0o600);
+fn leaf(place: &Place, authority: &Authority, file: &str, name: &str, host: &str) {
+    let leaf = authority.issue_with(&Subject::named(name).dns(host), |params| valid_for(params, 90));
+    place.write(&format!("{file}.pem"), &leaf.cert, 0o644);
+    place.write(&format!("{file}-key.pem"), &leaf.key, 0o600);
 }
 
-fn parameters(name: &str, hosts: &[&str], days: u64) -> CertificateParams {
-    let hosts: Vec<String> = hosts.iter().map(|host| (*host).to_owned()).collect();
-    let mut params = CertificateParams::new(hosts).unwrap();
-    params.distinguished_name = rcgen::DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, name);
+fn valid_for(params: &mut CertificateParams, days: u64) {
     params.not_before = (SystemTime::now() - Duration::from_secs(3600)).into();
     params.not_after = (SystemTime::now() + Duration::from_secs(days * 86_400 - 7200)).into();
-    params
 }
 
 const CAREFUL: &str = r#"
@@ -213,8 +208,8 @@ limits: {identity: {per-second: 500}}
 fn a_careful_configuration_has_no_fail() {
     let place = Place::new();
     let [clients, _admins, peers] = ["clients", "admins", "peers"].map(|name| authority(&place, name));
-    leaf(&place, &clients, "api", "node1.example", &["node1.example"]);
-    leaf(&place, &peers, "peer", "node1", &["node1.example"]);
+    leaf(&place, &clients, "api", "node1.example", "node1.example");
+    leaf(&place, &peers, "peer", "node1", "node1.example");
     place.directory("data", 0o700);
     let config = place.write("consigner.yaml", CAREFUL, 0o640).display().to_string();
     let (_, report) = doctor(&["--config", &config]);
@@ -260,12 +255,12 @@ fn a_careful_configuration_has_no_fail() {
 #[test]
 fn a_running_cluster_is_examined_from_inside_and_outside() {
     let work = tempfile::tempdir().unwrap();
-    let port = free_base_port(3).to_string();
-    let mut dev = Dev::start(work.path(), &["--base-port", &port, "--validators", "4"]);
+    let port = reserve_nodes(3).to_string();
+    let mut dev = start_dev(work.path(), &["--base-port", &port, "--validators", "4"]);
     dev.until_ready();
     let dir = work.path().display().to_string();
     // On a loaded machine a node may briefly be not ready, which is a FAIL.
-    let report = eventually("a report without FAIL", START, || {
+    let report = eventually("a report without FAIL", || {
         let (_, report) = doctor(&["--dir", &dir]);
         let failed = failed(&report);
         // The cluster anchors a node's audit log only a moment after it starts.
@@ -307,14 +302,14 @@ fn a_running_cluster_is_examined_from_inside_and_outside() {
     let (ca, cert, key) = (path(&deployment.ca), path(&deployment.admin_cert), path(&deployment.admin_key));
     let endpoint = deployment.nodes[1].api_url.clone();
     let through = ["--endpoint", &endpoint, "--ca", &ca, "--cert", &cert, "--key", &key];
-    let report = eventually("all members found through one", START, || {
+    let report = eventually("all members found through one", || {
         let (_, report) = doctor(&through);
         (finding(&report, "cluster.size")["status"] == "PASS").then_some(report)
     });
     assert_eq!(finding(&report, "host.volume")["status"], "SKIP");
 
     consigner_devnet::dev::signal_pid(deployment.nodes[0].pid, rustix::process::Signal::STOP);
-    let seen = eventually("a node that hangs is seen", START, || {
+    let seen = eventually("a node that hangs is seen", || {
         let (code, report) = doctor(&through);
         (findings(&report, "cluster.ready").first()?["status"] == "FAIL").then_some((code, report))
     });

@@ -1,7 +1,7 @@
 //! Data keys from KMS for a real, sandboxed keyholder with a test device. Its node is real, or played by the test.
 #![cfg(feature = "aws")]
 
-use crate::common::{self, Dev, START, attestation, consigner, eventually, mainnet, output, until};
+use crate::common::{self, attestation, consigner, mainnet, output, start_dev};
 use consigner_devnet::signing::Signed;
 use consigner_keyholder::attestation::{Expected, Pcr, read_unverified};
 use consigner_keyholder::test_kms::{KEY, SECRET_ACCESS_KEY, TestKms};
@@ -19,16 +19,18 @@ use consigner_keys::{
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, Root, Signable, SignedObject};
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
+use consigner_testkit::process::{assert_passes, is_child, this_test};
+use consigner_testkit::wait::eventually;
+use consigner_testkit::wait::until;
 use serde_json::json;
-use std::process::{Child, Command};
 use std::sync::Arc;
 use tokio::net::UnixStream;
 
 const CLUSTER: ClusterId = ClusterId([1; 16]);
 const IMAGE: Pcr = [1; 48];
 const SIGNER: Pcr = [8; 48];
-/// Set in the child process of a test. The parent chooses the port, as it knows those of its other tests.
-const BASE_PORT: &str = "CONSIGNER_TEST_BASE_PORT";
 
 struct Aws {
     root: TestRoot,
@@ -39,22 +41,18 @@ impl Aws {
     /// The SDK reads the environment, which tests share. So this runs the calling test again in a process of its own,
     /// and returns a value only there.
     fn in_child() -> Option<Self> {
-        if std::env::var_os(BASE_PORT).is_some() {
+        if is_child() {
             let root = TestRoot::new().unwrap();
             let kms = TestKms::start(Expected { root: root.der(), pcr0: vec![IMAGE], pcr8: Some(SIGNER) }).unwrap();
             std::fs::write(std::env::var_os("SSL_CERT_FILE").unwrap(), &kms.ca).unwrap();
             return Some(Self { root, kms });
         }
         let home = tempfile::tempdir().unwrap();
-        let mut command = Command::new(std::env::current_exe().unwrap());
-        command.args([std::thread::current().name().unwrap(), "--exact"]).env_clear();
-        command.env(BASE_PORT, common::free_base_port(1).to_string());
-        command.env("HOME", home.path()).env("TMPDIR", home.path()).env("SSL_CERT_FILE", home.path().join("ca.pem"));
+        let mut command = this_test();
+        command.env("SSL_CERT_FILE", home.path().join("ca.pem"));
         command.env("AWS_ACCESS_KEY_ID", "AKIATEST").env("AWS_SECRET_ACCESS_KEY", SECRET_ACCESS_KEY);
-        command.env("AWS_SESSION_TOKEN", "session").env("AWS_EC2_METADATA_DISABLED", "true");
-        let ended = command.output().unwrap();
-        let printed = String::from_utf8([ended.stderr, ended.stdout].concat()).unwrap();
-        assert!(printed.contains(" 1 passed;"), "{printed}");
+        command.env("AWS_SESSION_TOKEN", "session");
+        assert_passes(&mut command);
         None
     }
 
@@ -63,7 +61,7 @@ impl Aws {
         let enclave = Enclave::start(self, image);
         let socket = enclave.dir.path().join("socket");
         let mut stream = None;
-        until("the keyholder listens", START, async || {
+        until("the keyholder listens", async || {
             stream = UnixStream::connect(&socket).await.ok();
             stream.is_some()
         })
@@ -80,7 +78,7 @@ impl Aws {
         let connected = Arc::clone(&loader);
         tokio::spawn(async move { connected.use_keyholder(stream, identity).await });
         tokio::spawn(Arc::clone(&loader).run());
-        until("the connection", START, async || keyholder.trouble().is_none()).await;
+        until("the connection", async || keyholder.trouble().is_none()).await;
         Node { loader, keyholder, sealer, _enclave: enclave }
     }
 
@@ -93,8 +91,6 @@ impl Aws {
             .collect()
     }
 }
-
-struct Process(Child);
 
 struct Enclave {
     _process: Process,
@@ -111,13 +107,6 @@ impl Enclave {
         let arguments = "keyholder run --listen socket --watermarks watermarks --nsm nsm --settings settings";
         let process = consigner().current_dir(dir.path()).args(arguments.split(' ')).spawn().unwrap();
         Self { _process: Process(process), _device: device, dir }
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ended = self.0.kill();
-        let _reaped = self.0.wait();
     }
 }
 
@@ -237,8 +226,8 @@ async fn a_node_moves_its_keys_to_kms_imports_and_signs_after_a_restart() {
     let Some(aws) = Aws::in_child() else { return };
     let work = tempfile::tempdir().unwrap();
     let dir = work.path();
-    let port = std::env::var(BASE_PORT).unwrap();
-    let mut dev = Dev::start(dir, &["--nodes", "1", "--validators", "2", "--base-port", &port]);
+    let port = reserve_nodes(1).to_string();
+    let mut dev = start_dev(dir, &["--nodes", "1", "--validators", "2", "--base-port", &port]);
     dev.until_ready();
     dev.signal(rustix::process::Signal::TERM);
     assert_eq!(dev.ended(common::STOP).code(), Some(0));
@@ -258,7 +247,7 @@ async fn a_node_moves_its_keys_to_kms_imports_and_signs_after_a_restart() {
     };
     let run = |arguments: &[&str]| output(&[arguments, &["--dir", dir.to_str().unwrap()]].concat());
     let until_open = |keys: u64| {
-        eventually("open keys", START, || {
+        eventually("open keys", || {
             let status: serde_json::Value = serde_json::from_str(&run(&["cluster", "status", "--json"]).1).ok()?;
             (status["nodes"][0]["status"]["description"]["keys_open"] == keys).then_some(())
         });

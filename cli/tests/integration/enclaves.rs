@@ -1,6 +1,6 @@
 //! Three nodes whose hosts have no key file, each with an attested keyholder, through an update of the image.
 
-use crate::common::{self, START, attestation, consigner, mainnet, output, until};
+use crate::common::{self, START, attestation, consigner, mainnet, output};
 use bytes::Bytes;
 use consigner_devnet::deployment::{Deployment, NodeEntry};
 use consigner_devnet::faults;
@@ -11,22 +11,15 @@ use consigner_keyholder::{Settings, connection};
 use consigner_keys::MasterKey;
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_net::{ClientTls, HttpsClient};
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
+use consigner_testkit::wait::until;
 use http::{Method, StatusCode};
 use std::path::{Path, PathBuf};
-use std::process::Child;
 
 const OLD_IMAGE: u8 = 1;
 const NEW_IMAGE: u8 = 2;
 const SIGNER: [u8; 48] = [8; 48];
-
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ended = self.0.kill();
-        let _reaped = self.0.wait();
-    }
-}
 
 struct Lab {
     dir: tempfile::TempDir,
@@ -39,7 +32,7 @@ impl Lab {
     /// The files of a cluster that has keys, and is stopped.
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let mut dev = common::Dev::start(dir.path(), &["--base-port", &common::free_base_port(3).to_string()]);
+        let mut dev = common::start_dev(dir.path(), &["--base-port", &reserve_nodes(3).to_string()]);
         dev.until_ready();
         dev.signal(rustix::process::Signal::TERM);
         assert_eq!(dev.ended(common::STOP).code(), Some(0));
@@ -104,18 +97,18 @@ impl Lab {
 
     async fn until_ready(&self, node: &NodeEntry) {
         let url = format!("{}/ready", node.api_url);
-        until("ready", START, async || self.get(&url).await.is_some_and(|(status, _)| status == StatusCode::OK)).await;
+        until("ready", async || self.get(&url).await.is_some_and(|(status, _)| status == StatusCode::OK)).await;
     }
 
     async fn until_audited(&self, node: &NodeEntry, words: &str) {
         let show = ["audit", "show", "--json", "--data-dir", node.data_dir.to_str().unwrap()];
-        until(words, START, async || output(&show).1.contains(words)).await;
+        until(words, async || output(&show).1.contains(words)).await;
     }
 
     async fn until_refused(&self, node: &NodeEntry, reason: &str) {
         let name = format!("consigner_keyholder_refusals_total{{reason=\"{reason}\"}} ");
         let counts = |text: &str| text.lines().any(|line| line.strip_prefix(&name).is_some_and(|count| count != "0"));
-        until(reason, START, async || self.get(&node.metrics_url).await.is_some_and(|(_, text)| counts(&text))).await;
+        until(reason, async || self.get(&node.metrics_url).await.is_some_and(|(_, text)| counts(&text))).await;
         self.until_audited(node, reason).await;
     }
 }
@@ -140,7 +133,7 @@ async fn enclaves_hand_their_keys_to_the_next_image_and_to_nobody_else() {
     let position = nodes.iter().position(|node| node.id == leader).unwrap();
     let node = &nodes[position];
     enclaves[position] = None;
-    until("another leader", START, async || faults::leader(&admin).await.is_ok_and(|now| now != leader)).await;
+    until("another leader", async || faults::leader(&admin).await.is_ok_and(|now| now != leader)).await;
     for (image, clock_offset_ms, reason, words) in [
         (0, 0, "debug_enclave", "debug mode"),
         (9, 0, "wrong_measurement", "PCR0 is 0909"),
@@ -162,7 +155,7 @@ async fn enclaves_hand_their_keys_to_the_next_image_and_to_nobody_else() {
         let before = connections().await;
         *enclave = None;
         *enclave = Some(lab.start_enclave(node, NEW_IMAGE, 0, None));
-        until("the new enclave", START, async || connections().await != before).await;
+        until("the new enclave", async || connections().await != before).await;
         lab.until_ready(node).await;
         let duty = attestation(&chain, public_keys(&signer).await.unwrap()[0], step, 1);
         let Signed::Signature(signature) = common::patiently(&signer, &duty).await else { panic!("not signed") };

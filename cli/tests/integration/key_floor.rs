@@ -1,13 +1,15 @@
 //! All disks are wiped, the cluster is formed again, and the keys come back from a source without their history.
 
 use crate::common;
-use crate::common::{Dev, consigner, deployment, free_base_port, mainnet, output, patiently};
+use crate::common::{consigner, deployment, mainnet, output, patiently, start_dev};
 use consigner_devnet::signing::{Chain, Duty, Signed, Vote};
 use consigner_keys::development::interop_secret;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
+use consigner_testkit::wait::eventually;
 use rustix::process::Signal;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::Child;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 /// The first slot of the running epoch, by the clock.
@@ -32,21 +34,11 @@ fn with_source(dir: &Path) {
     std::fs::write(&config, format!("{before}  source:\n    key-config-path: {}\n{after}", source.display())).unwrap();
 }
 
-/// A node, killed with the test.
-struct Node(Child);
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _over_already = self.0.kill();
-        let _reaped = self.0.wait();
-    }
-}
-
 #[tokio::test(flavor = "multi_thread")]
 async fn a_cluster_that_is_made_again_signs_no_rival_with_the_keys_of_a_source() {
     let dir = tempfile::tempdir().unwrap();
-    let port = free_base_port(1);
-    let mut dev = Dev::start(dir.path(), &["--nodes", "1", "--validators", "1", "--base-port", &port.to_string()]);
+    let port = reserve_nodes(1);
+    let mut dev = start_dev(dir.path(), &["--nodes", "1", "--validators", "1", "--base-port", &port.to_string()]);
     dev.until_ready();
     let (chain, key, signer) = (mainnet(), interop_secret(0).public_key(), deployment(dir.path()).signer(1).unwrap());
     let (epoch, slot) = now(&chain);
@@ -67,10 +59,10 @@ async fn a_cluster_that_is_made_again_signs_no_rival_with_the_keys_of_a_source()
     let log = dir.path().join("second.log");
     let mut run = consigner();
     run.args(["run", "--config"]).arg(dir.path().join("node1/config.yaml"));
-    let _node = Node(run.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap());
+    let _node = Process(run.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap());
     let member = format!("1,node1,127.0.0.1:{},https://127.0.0.1:{port}", port + 1);
     let init = ["cluster", "init", "--dir", dir.path().to_str().unwrap(), "--member", &member];
-    common::eventually("a new cluster", common::START, || (output(&init).0 == 0).then_some(()));
+    eventually("a new cluster", || (output(&init).0 == 0).then_some(()));
 
     // A new client: the first one is pinned to the cluster that is gone.
     let signer = deployment(dir.path()).signer(1).unwrap();
@@ -90,5 +82,5 @@ async fn a_cluster_that_is_made_again_signs_no_rival_with_the_keys_of_a_source()
     let later = patiently(&signer, &vote(epoch + 2, 1)).await;
     assert!(matches!(later, Signed::Signature(_)), "{later:?}");
     let says = |log: &String| log.contains("came without a history") && log.contains("signs from epoch");
-    common::eventually("the floor in the log", common::START, || std::fs::read_to_string(&log).ok().filter(says));
+    eventually("the floor in the log", || std::fs::read_to_string(&log).ok().filter(says));
 }

@@ -6,9 +6,7 @@
 mod clouds;
 mod secret_files;
 
-use crate::common::{
-    Dev, START, attestation, consigner, deployment, eventually, free_base_port, mainnet, output, patiently,
-};
+use crate::common::{START, attestation, consigner, deployment, mainnet, output, patiently, start_dev};
 use consigner_api::client::ClusterClient;
 use consigner_devnet::deployment::Deployment;
 use consigner_devnet::signing::{Signed, public_keys, sign};
@@ -16,6 +14,11 @@ use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{Kdf, Keystore, Password};
 use consigner_rules::PublicKey;
+use consigner_testkit::cluster::Dev;
+use consigner_testkit::need;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::wait::Deadline;
+use consigner_testkit::wait::eventually;
 use http::{Method, StatusCode};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -87,13 +90,13 @@ fn json(text: &str) -> serde_json::Value {
 }
 
 fn dev(dir: &Path, nodes: u16, more: &[&str]) -> Dev {
-    let (port, count) = (free_base_port(nodes).to_string(), nodes.to_string());
+    let (port, count) = (reserve_nodes(nodes).to_string(), nodes.to_string());
     let mut arguments = vec!["--nodes", &count, "--base-port", &port];
     if !more.contains(&"--validators") {
         arguments.extend(["--validators", "0"]);
     }
     arguments.extend(more);
-    let mut dev = Dev::start(dir, &arguments);
+    let mut dev = start_dev(dir, &arguments);
     dev.until_ready();
     dev
 }
@@ -152,7 +155,7 @@ fn history_of(public_key: &PublicKey, chain: &consigner_devnet::signing::Chain) 
 fn listed(dir: &Path, secrets: &[SecretKey]) {
     let text = dir.to_str().unwrap();
     // A slow node is left out of the list.
-    eventually("every key open on every node", START, || {
+    eventually("every key open on every node", || {
         let (code, stdout, stderr) = output(&["keys", "list", "--dir", text, "--json"]);
         assert_eq!(code, 0, "{stderr}");
         let value = json(&stdout);
@@ -347,7 +350,7 @@ fn a_new_mnemonic_needs_somebody_who_sees_it() {
         command.args(["keys", "generate", "--count", "1", "--network", "hoodi", "--kdf", "pbkdf2"]);
         command.args(["--out", &out, "--password-file", password]).args(more);
         // Detached from the terminal that the tests may run on.
-        let output = std::process::Command::new("setsid")
+        let output = need::command("setsid")
             .arg("--wait")
             .arg(command.get_program())
             .args(command.get_args())
@@ -429,7 +432,7 @@ async fn a_watched_directory_brings_keys_in_once_and_never_takes_one_away() {
 async fn the_key_manager_api_has_a_listener_of_its_own_if_configured() {
     let (work, files) = (tempfile::tempdir().unwrap(), Files::new());
     let token = "0123456789abcdef0123456789abcdef";
-    let (port, token_file) = (free_base_port(1), files.write("token", &format!("{token}\n")));
+    let (port, token_file) = (reserve_nodes(1), files.write("token", &format!("{token}\n")));
     let overlay = files.write(
         "overlay.yaml",
         &format!(
@@ -458,14 +461,13 @@ async fn the_key_manager_api_has_a_listener_of_its_own_if_configured() {
 async fn until_held(signer: &ClusterClient, expected: &[&SecretKey]) {
     let mut expected: Vec<PublicKey> = expected.iter().map(|secret| secret.public_key()).collect();
     expected.sort();
-    let until = Instant::now() + START;
+    let deadline = Deadline::default();
     loop {
         let held = public_keys(signer).await;
         if held.as_ref().is_ok_and(|held| *held == expected) {
             return;
         }
-        assert!(Instant::now() < until, "{held:?} instead of {expected:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        deadline.pause(format!("{held:?} instead of {expected:?}")).await;
     }
 }
 
@@ -517,12 +519,12 @@ async fn a_node_that_cannot_open_the_keys_is_not_ready_and_says_why() {
     let here = sign(&third, &attestation(&mainnet(), key.public_key(), 1, 1)).await.unwrap();
     assert!(matches!(&here, Signed::Other(StatusCode::SERVICE_UNAVAILABLE, _)), "never 404: {here:?}");
     running.signal(rustix::process::Signal::TERM);
-    eventually("the end of dev", crate::common::STOP, || running.is_over().then_some(()));
+    eventually("the end of dev", || running.is_over().then_some(()));
 }
 
 /// The reason of a node that is up but not ready because of its keys.
 async fn until_not_ready(node: &ClusterClient) -> String {
-    let until = Instant::now() + START;
+    let deadline = Deadline::default();
     loop {
         let deadline = Duration::from_secs(5);
         if let Ok(answer) = node.call(Method::GET, "/ready", &[], bytes::Bytes::new(), deadline).await
@@ -531,7 +533,6 @@ async fn until_not_ready(node: &ClusterClient) -> String {
         {
             return answer.message();
         }
-        assert!(Instant::now() < until, "it is ready, or down");
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        deadline.pause("it is ready, or down").await;
     }
 }

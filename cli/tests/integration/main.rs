@@ -5,12 +5,6 @@
 #[path = "../../../storage/tests/support/archive_db.rs"]
 mod archive_db;
 mod common;
-#[cfg(feature = "postgres")]
-#[path = "../../../storage/tests/support/pgbouncer.rs"]
-mod pgbouncer;
-#[cfg(feature = "postgres")]
-#[path = "../../../storage/tests/support/postgres.rs"]
-mod postgres;
 
 mod archive;
 mod archive_cli;

@@ -1,7 +1,7 @@
 //! Shell completions and man pages.
 
 use crate::common::{consigner, output};
-use std::process::Command;
+use consigner_testkit::need;
 
 #[test]
 fn bash_completes_commands_and_flags() {
@@ -10,7 +10,7 @@ fn bash_completes_commands_and_flags() {
     let file = tempfile::NamedTempFile::new().unwrap();
     let ask = "COMP_WORDS=(consigner cluster init --wa); COMP_CWORD=3; _consigner consigner --wa init; echo $COMPREPLY";
     std::fs::write(&file, script + ask).unwrap();
-    assert_eq!(Command::new("bash").arg(file.path()).output().unwrap().stdout, b"--wait\n");
+    assert_eq!(need::command("bash").arg(file.path()).output().unwrap().stdout, b"--wait\n");
 }
 
 #[test]

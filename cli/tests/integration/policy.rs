@@ -1,9 +1,11 @@
 //! `consigner policy` as an operator uses it: the real binary against three real nodes.
 
-use crate::common::{Dev, attestation, deployment, free_base_port, mainnet, output};
+use crate::common::{attestation, deployment, mainnet, output, start_dev};
 use consigner_devnet::deployment::Deployment;
 use consigner_devnet::signing::{Signed, public_keys, sign};
 use consigner_keys::development::interop_secret;
+use consigner_testkit::cluster::Dev;
+use consigner_testkit::ports::reserve_nodes;
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
@@ -17,9 +19,9 @@ struct Site {
 impl Site {
     fn start(nodes: u16) -> Self {
         let work = tempfile::tempdir().unwrap();
-        let (port, count) = (free_base_port(nodes).to_string(), nodes.to_string());
+        let (port, count) = (reserve_nodes(nodes).to_string(), nodes.to_string());
         let dir = work.path().join("dev");
-        let mut dev = Dev::start(&dir, &["--nodes", &count, "--base-port", &port, "--validators", "2"]);
+        let mut dev = start_dev(&dir, &["--nodes", &count, "--base-port", &port, "--validators", "2"]);
         dev.until_ready();
         let deployment = deployment(&dir);
         Self { work, deployment, _dev: dev }

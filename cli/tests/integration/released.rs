@@ -1,13 +1,12 @@
 //! Compatibility with earlier releases: their directories open intact, their commands and configurations are accepted,
 //! and their metrics still exist.
 //!
-//! The fixtures are in `released` beside this file, and outside the project in `$CONSIGNER_RELEASED`, else in
-//! `../shared/released` beside its root. For each release: `COMMIT.tar.xz`, a cluster of `consigner dev` with an
-//! `expected.json` of its answers; outside also `COMMIT.commands`, `COMMIT.example.yaml` and `COMMIT.metrics`.
+//! The fixtures are in `cli/tests/released`. For each release: `COMMIT.tar.xz`, a cluster of `consigner dev` with an
+//! `expected.json` of its answers, and `COMMIT.commands`, `COMMIT.example.yaml` and `COMMIT.metrics`.
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 use crate::common;
-use crate::common::{Dev, START, STOP, deployment, output, patiently, until};
+use crate::common::{START, STOP, deployment, output, patiently, start_dev};
 use bytes::Bytes;
 use consigner_api::client::admin;
 use consigner_devnet::deployment::Deployment;
@@ -15,62 +14,74 @@ use consigner_devnet::signing::{Duty, Signed, public_keys};
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_net::{ClientTls, HttpsClient};
 use consigner_rules::PublicKey;
+use consigner_testkit::need;
+use consigner_testkit::ports::Reservation;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::command;
+use consigner_testkit::wait::until;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
-/// The files of all releases with this suffix. Prints a note if there are none outside the project.
-fn released(end: &str) -> Vec<PathBuf> {
-    let outside = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/released");
-    let outside = std::env::var_os("CONSIGNER_RELEASED").map_or_else(outside, PathBuf::from);
-    let files = |folder: &Path| {
-        let entries = std::fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
-        entries.filter(|path| path.to_string_lossy().ends_with(end)).collect::<Vec<_>>()
-    };
-    let mut found = files(&outside);
-    if found.is_empty() {
-        println!("SKIPPED: no {end} of a release in {} (set CONSIGNER_RELEASED)", outside.display());
-    }
-    found.extend(files(&here()));
-    found
+const RELEASES: [&str; 2] = ["3fdeff2", "babbffb0"];
+
+fn fixture(commit: &str, suffix: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("tests/released/{commit}{suffix}"))
 }
 
-fn here() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/released")
+/// The files of all releases with this suffix.
+fn released(suffix: &str) -> [PathBuf; RELEASES.len()] {
+    RELEASES.map(|commit| fixture(commit, suffix))
 }
 
-/// Runs them in sequence, because each directory has fixed ports. This version's directory is archived to the file that
-/// `CONSIGNER_RELEASE_TO` names.
+/// For a release, `CONSIGNER_RELEASE_TO` names a file in which to archive the directory.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_directories_of_all_releases_open_whole() {
+async fn the_directory_of_this_version_opens_whole() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("consigner");
     write(&dir).await;
+
     if let Some(archive) = std::env::var_os("CONSIGNER_RELEASE_TO") {
-        let mut tar = Command::new("tar");
+        let mut tar = command("tar");
         tar.args(["--exclude=node?/log", "--exclude=certs", "-C"]).arg(home.path()).arg("-cJf");
         assert!(tar.arg(archive).arg("consigner").status().unwrap().success());
     }
-    opens_whole(&dir, Path::new("none")).await;
-    if Command::new("xz").arg("--version").output().is_err() {
-        println!("SKIPPED the directories of earlier releases: the Debian package xz-utils is missing");
-        return;
-    }
-    for archive in released(".tar.xz") {
-        println!("{}", archive.display());
-        let home = tempfile::tempdir().unwrap();
-        let unpacked = Command::new("tar").arg("-xJf").arg(&archive).arg("-C").arg(home.path()).status();
-        assert!(unpacked.unwrap().success(), "{} cannot be unpacked", archive.display());
-        opens_whole(&home.path().join("consigner"), &archive.with_extension("").with_extension("metrics")).await;
-    }
+
+    opens_whole(&dir, "").await;
 }
 
-async fn opens_whole(dir: &Path, metrics: &Path) {
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs tar and xz"]
+async fn the_directories_of_all_releases_open_whole() {
+    need::program("xz");
+    for commit in RELEASES {
+        let metrics = std::fs::read_to_string(fixture(commit, ".metrics")).unwrap();
+        archive_opens_whole(commit, &metrics).await;
+    }
+
+    // Not a release, but the first commit that wrote rules 4.
+    archive_opens_whole("808980e", "").await;
+}
+
+async fn archive_opens_whole(commit: &str, metrics: &str) {
+    println!("the directory of {commit}");
+    let home = tempfile::tempdir().unwrap();
+    let unpacked = need::command("tar").arg("-xJf").arg(fixture(commit, ".tar.xz")).arg("-C").arg(home.path()).status();
+    assert!(unpacked.unwrap().success());
+    let dir = home.path().join("consigner");
+
+    // The members' addresses are part of the stored data.
+    let first_node: http::Uri = deployment(&dir).nodes[0].api_url.parse().unwrap();
+    let _ports = Reservation::wait_for(first_node.port_u16().unwrap(), 3);
+    opens_whole(&dir, metrics).await;
+}
+
+/// `metrics` lists, one in a line, those that the nodes must show.
+async fn opens_whole(dir: &Path, metrics: &str) {
     let expected: Value = serde_json::from_slice(&std::fs::read(dir.join("expected.json")).unwrap()).unwrap();
     files_are_read(dir);
-    let mut dev = Dev::start(dir, &[]);
+    let mut dev = start_dev(dir, &[]);
     dev.until_ready();
     let cluster = deployment(dir);
     keys_and_histories(&cluster, &expected).await;
@@ -147,12 +158,11 @@ fn policy_holds(dir: &Path) {
     assert!(stdout.contains("no change"), "{stdout}");
 }
 
-async fn metrics_are_shown(cluster: &Deployment, list: &Path) {
-    let Ok(list) = std::fs::read_to_string(list) else { return };
+async fn metrics_are_shown(cluster: &Deployment, list: &str) {
     let identity =
         ClientTls { cert: cluster.client_cert.clone(), key: cluster.client_key.clone(), ca: cluster.ca.clone() };
     let client = HttpsClient::new(client_config(&identity, ALPN_API).unwrap(), 1);
-    until("every metric of that release", START, async || {
+    until("every metric of that release", async || {
         let mut shown = BTreeSet::new();
         for node in &cluster.nodes {
             let answer = client.request(http::Method::GET, &node.metrics_url, &[], Bytes::new(), START).await.unwrap();
@@ -201,8 +211,8 @@ fn the_configuration_of_an_earlier_release_is_still_read() {
 /// A cluster that has signed, deleted a key and taken a policy; and what it answered.
 async fn write(dir: &Path) {
     let text = |name: &str| dir.join(name).display().to_string();
-    let base_port = common::free_base_port(3).to_string();
-    let mut dev = Dev::start(dir, &["--nodes", "3", "--validators", "8", "--base-port", &base_port]);
+    let base_port = reserve_nodes(3).to_string();
+    let mut dev = start_dev(dir, &["--nodes", "3", "--validators", "8", "--base-port", &base_port]);
     dev.until_ready();
     let cluster = deployment(dir);
     let chain = common::mainnet();

@@ -1,17 +1,19 @@
 //! The drill of docs/OPERATIONS.md, command by command, and what `cluster restore` refuses.
 
 use crate::common;
-use crate::common::{attestation, deployment, eventually, free_base_port, mainnet, output};
+use crate::common::{attestation, deployment, mainnet, output};
 use consigner_api::client::ClusterClient;
 use consigner_devnet::signing::{Chain, Duty, Signed, Vote, public_keys, sign};
 use consigner_net::ClientTls;
 use consigner_raft::NodeStatus;
 use consigner_rules::PublicKey;
 use consigner_rules::interchange::Interchange;
+use consigner_testkit::need;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::command;
+use consigner_testkit::wait::eventually;
 use std::collections::BTreeMap;
-use std::io::Write as _;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -46,7 +48,7 @@ impl Drill {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("bin")).unwrap();
         std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_consigner"), dir.path().join("bin/consigner")).unwrap();
-        Self { dir, base_port: free_base_port(3), scripts: steps().1, done: Vec::new() }
+        Self { dir, base_port: reserve_nodes(3), scripts: steps().1, done: Vec::new() }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -61,7 +63,7 @@ impl Drill {
         // Output goes to a file: a process that a step leaves running would keep a pipe open.
         let printed = self.path("printed");
         let file = std::fs::File::create(&printed).unwrap();
-        let mut command = Command::new("sh");
+        let mut command = command("/bin/sh");
         command.args(["-eu", "-c", script]).current_dir(self.dir.path()).env("PATH", path);
         command.env("BASE_PORT", self.base_port.to_string()).stdin(std::process::Stdio::null());
         let status = command.stdout(file.try_clone().unwrap()).stderr(file).status().unwrap();
@@ -215,7 +217,7 @@ async fn poison(drill: &Drill, signer: &ClusterClient, chain: &Chain, keys: &[Pu
     let file = |name: &str| format!("{old}/certs/{name}.pem");
     let access = ["--ca", &file("ca"), "--cert", &file("admin"), "--key", &file("admin-key")];
     let shown: Vec<&str> = shown.into_iter().chain(access).collect();
-    eventually("the vote on node 3", DEADLINE, || output(&shown).1.contains("9000001").then_some(()));
+    eventually("the vote on node 3", || output(&shown).1.contains("9000001").then_some(()));
     keys[1..3].to_vec()
 }
 
@@ -360,14 +362,9 @@ fn refusals_of_restores(drill: &Drill) {
 
 /// Only the survivor's recent timestamps reveal that this clock is an hour behind.
 fn a_slow_clock_is_refused(drill: &Drill) {
-    let Some(library) = faketime() else {
-        // Not through `println!`, which shows only what fails.
-        let skipped = "SKIPPED a_slow_clock_is_refused: the Debian package faketime is missing\n";
-        std::io::stderr().write_all(skipped.as_bytes()).unwrap();
-        return;
-    };
+    let library = need::require("faketime", faketime(), "libfaketime was not found; .ci/install installs it");
     let (config, survivor) = (drill.path("new/node1/config.yaml"), drill.path("old/node3/data"));
-    let mut command = Command::new(env!("CARGO_BIN_EXE_consigner"));
+    let mut command = command(env!("CARGO_BIN_EXE_consigner"));
     command.args(["cluster", "restore", "--config"]).arg(config).arg("--survivor").arg(&survivor);
     command.env("LD_PRELOAD", library).env("FAKETIME", "-3600s").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
     let output = command.output().unwrap();
@@ -401,8 +398,8 @@ fn faketime() -> Option<PathBuf> {
 #[test]
 fn a_running_node_is_neither_read_nor_overwritten() {
     let dir = tempfile::tempdir().unwrap();
-    let base_port = free_base_port(1).to_string();
-    let mut dev = common::Dev::start(dir.path(), &["--nodes", "1", "--base-port", &base_port]);
+    let base_port = reserve_nodes(1).to_string();
+    let mut dev = common::start_dev(dir.path(), &["--nodes", "1", "--base-port", &base_port]);
     dev.until_ready();
     let node = dir.path().join("node1");
     let config = node.join("config.yaml");
@@ -419,7 +416,7 @@ fn a_running_node_is_neither_read_nor_overwritten() {
     assert!(!node.join("elsewhere").exists());
     // It was not restored, so there is nothing to resume.
     let dir_text = dir.path().display().to_string();
-    eventually("the refusal", DEADLINE, || {
+    eventually("the refusal", || {
         let (code, _, stderr) = output(&["cluster", "resume", "--dir", &dir_text, "--at-epoch", "now"]);
         assert_eq!(code, 1, "{stderr}");
         stderr.contains("is not waiting for a floor").then_some(())
@@ -430,8 +427,8 @@ fn a_running_node_is_neither_read_nor_overwritten() {
 #[test]
 fn a_killed_restore_leaves_nothing_that_starts() {
     let dir = tempfile::tempdir().unwrap();
-    let base_port = free_base_port(1).to_string();
-    let mut dev = common::Dev::start(dir.path(), &["--nodes", "1", "--base-port", &base_port]);
+    let base_port = reserve_nodes(1).to_string();
+    let mut dev = common::start_dev(dir.path(), &["--nodes", "1", "--base-port", &base_port]);
     dev.until_ready();
     dev.signal(rustix::process::Signal::TERM);
     assert_eq!(dev.ended(common::STOP).code(), Some(0));
@@ -447,7 +444,7 @@ fn a_killed_restore_leaves_nothing_that_starts() {
 
     let [config, survivor] = [&config, &survivor].map(|path| path.display().to_string());
     let restore = ["cluster", "restore", "--config", &config, "--survivor", &survivor];
-    eventually("a restore that is killed in the middle", DEADLINE, || {
+    eventually("a restore that is killed in the middle", || {
         let quiet = std::process::Stdio::null;
         let mut running = common::consigner().args(restore).stdout(quiet()).stderr(quiet()).spawn().unwrap();
         while running.try_wait().unwrap().is_none() && !data.join("restoring").exists() {

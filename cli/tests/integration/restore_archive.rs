@@ -2,14 +2,15 @@
 #![cfg(feature = "postgres")]
 
 use crate::common;
-use crate::common::{Dev, attestation, deployment, free_base_port, mainnet, output, patiently};
-use crate::postgres::{OWNER, Postgres, READER, WRITER};
+use crate::common::{attestation, deployment, mainnet, output, patiently, start_dev};
 use consigner_devnet::signing::{Signed, public_keys};
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root};
 use consigner_storage::archive::{ArchiveDb, ChannelBinding, PasswordSource, Roles, ServerProof, migrate};
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::postgres::{OWNER, Postgres, READER, WRITER};
 use serde_json::Value;
 use std::path::Path;
 use std::time::Duration;
@@ -76,9 +77,9 @@ async fn what_only_the_archive_knows_is_not_signed_again() {
     let dir = tempfile::tempdir().unwrap();
     let server = dir.path().join("postgres");
     std::fs::create_dir(&server).unwrap();
-    let Some(postgres) = Postgres::start(&server) else { return };
-    let port = free_base_port(1).to_string();
-    let mut dev = Dev::start(&dir.path().join("old"), &["--nodes", "1", "--base-port", &port]);
+    let postgres = Postgres::start(&server);
+    let port = reserve_nodes(1).to_string();
+    let mut dev = start_dev(&dir.path().join("old"), &["--nodes", "1", "--base-port", &port]);
     dev.until_ready();
     let signer = deployment(&dir.path().join("old")).signer(1).unwrap();
     let (chain, key) = (mainnet(), public_keys(&signer).await.unwrap()[0]);

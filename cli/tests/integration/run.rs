@@ -11,6 +11,10 @@ use crate::common::{self, consigner, output};
 use bytes::Bytes;
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::command;
+use consigner_testkit::wait::Deadline;
+use consigner_testkit::wait::eventually;
 use http::{Method, StatusCode};
 use std::time::{Duration, Instant};
 
@@ -70,8 +74,8 @@ fn the_environment_overrides_the_file() {
 
 /// Prepares the files of a one-node cluster with `dev`, then stops it.
 fn cluster_of_one(dir: &std::path::Path) {
-    let port = common::free_base_port(1).to_string();
-    let mut dev = common::Dev::start(dir, &["--nodes", "1", "--base-port", &port]);
+    let port = reserve_nodes(1).to_string();
+    let mut dev = common::start_dev(dir, &["--nodes", "1", "--base-port", &port]);
     dev.until_ready();
     dev.signal(rustix::process::Signal::TERM);
     assert_eq!(dev.ended(common::STOP).code(), Some(0));
@@ -91,17 +95,16 @@ async fn a_node_runs_by_itself_tells_metrics_logs_json_and_stops_on_sigterm() {
         .unwrap();
     let deployment = common::deployment(dir.path());
     let signer = deployment.signer(1).unwrap();
-    let until = Instant::now() + common::START;
+    let deadline = Deadline::default();
     while signer.probe("/ready", Duration::from_secs(2)).await != Some(StatusCode::OK) {
-        assert!(Instant::now() < until, "not ready: {}", std::fs::read_to_string(&log).unwrap());
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        deadline.pause(format!("not ready: {}", std::fs::read_to_string(&log).unwrap())).await;
     }
     let pid_file = dir.path().join("node1/pid");
     assert_eq!(std::fs::read_to_string(&pid_file).unwrap().trim(), node.id().to_string());
     metrics_answer(&deployment).await;
 
     consigner_devnet::dev::signal_pid(node.id(), rustix::process::Signal::TERM);
-    let status = common::eventually("the end of the node", common::END, || node.try_wait().unwrap());
+    let status = eventually("the end of the node", || node.try_wait().unwrap());
     assert_eq!(status.code(), Some(0));
     assert!(!pid_file.exists());
     let lines = std::fs::read_to_string(&log).unwrap();
@@ -140,25 +143,8 @@ async fn a_node_whose_log_cannot_be_written_serves_and_stops_in_order() {
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     consigner_devnet::dev::signal_pid(node.id(), rustix::process::Signal::TERM);
-    let status = common::eventually("the end of the node", common::END, || node.try_wait().unwrap());
+    let status = eventually("the end of the node", || node.try_wait().unwrap());
     assert_eq!(status.code(), Some(0));
-}
-
-/// Killed if the test fails.
-struct Process(std::process::Child);
-
-impl Process {
-    /// Waits for its exit code.
-    fn ended(&mut self) -> Option<i32> {
-        common::eventually("the end of the process", common::END, || self.0.try_wait().unwrap()).code()
-    }
-}
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ended = self.0.kill();
-        let _reaped = self.0.wait();
-    }
 }
 
 fn client_tls(deployment: &consigner_devnet::deployment::Deployment) -> consigner_net::ClientTls {
@@ -211,7 +197,7 @@ fn the_soft_limit_of_open_files_is_raised_to_the_hard_one() {
     let script = "mkfifo config; ulimit -Sn 256; ulimit -Hn 512; \"$0\" config check --config config & \
                   timeout 60 sh -c \"exec 3>config; grep 'open files' /proc/$!/limits\"; wait";
     let dir = tempfile::tempdir().unwrap();
-    let mut shell = std::process::Command::new("sh");
+    let mut shell = command("/bin/sh");
     let output = shell.args(["-c", script, env!("CARGO_BIN_EXE_consigner")]).current_dir(&dir).output().unwrap();
     let words: Vec<&str> = std::str::from_utf8(&output.stdout).unwrap().split_whitespace().take(5).collect();
     assert_eq!(words, ["Max", "open", "files", "512", "512"], "{output:?}");

@@ -1,22 +1,27 @@
 //! Sealers exchanged on a running cluster, against a real KMS API (moto) and a real Vault API (OpenBao): not one signature
 //! fails while keys move from a local key file to KMS, to Vault and back, and while Vault is away.
-//!
-//! Needs what `.ci/components` installs; says SKIPPED without it.
 #![cfg(all(feature = "aws", feature = "vault"))]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stderr, reason = "tests")]
 
-use crate::common::{Dev, START, STOP, attestation, deployment, eventually, free_base_port, mainnet, output};
+use crate::common::{START, STOP, attestation, deployment, mainnet, output, start_dev, start_dev_with};
 use consigner_api::client::ClusterClient;
 use consigner_devnet::dev::signal_pid;
 use consigner_devnet::faults;
 use consigner_devnet::signing::{Chain, Signed, public_keys, sign};
 use consigner_rules::PublicKey;
+use consigner_testkit::cluster::Dev;
+use consigner_testkit::need;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::command;
+use consigner_testkit::server::Server;
+use consigner_testkit::wait::Deadline;
+use consigner_testkit::wait::eventually;
 use http::{Method, StatusCode};
 use rustix::process::Signal;
 use std::io::{Read as _, Write as _};
-use std::net::{TcpListener, TcpStream};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -24,47 +29,6 @@ use std::time::{Duration, Instant};
 /// moto requires credentials but does not check them.
 const AWS: [(&str, &str); 3] =
     [("AWS_ACCESS_KEY_ID", "node"), ("AWS_SECRET_ACCESS_KEY", "node"), ("AWS_EC2_METADATA_DISABLED", "true")];
-
-/// A server that ends with the test.
-struct Server {
-    child: Child,
-    port: u16,
-}
-
-impl Drop for Server {
-    fn drop(&mut self) {
-        signal_pid(self.child.id(), Signal::CONT);
-        let _ended = self.child.kill();
-        let _reaped = self.child.wait();
-    }
-}
-
-impl Server {
-    fn start(program: &Path, home: &Path, arguments: impl Fn(u16) -> Vec<String>) -> Self {
-        let port = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap().port();
-        let mut command = Command::new(program);
-        command.args(arguments(port)).env("HOME", home).env_remove("VAULT_TOKEN");
-        let child = command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
-        let server = Self { child, port };
-        eventually("a listening server", START, || TcpStream::connect(("127.0.0.1", port)).ok());
-        server
-    }
-
-    fn url(&self) -> String {
-        format!("http://127.0.0.1:{}", self.port)
-    }
-}
-
-fn component(variable: &str, name: &str) -> Option<PathBuf> {
-    let installed = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/components/bin").join(name);
-    let paths = std::env::var_os("PATH").unwrap_or_default();
-    let candidates = std::env::var_os(variable).map(PathBuf::from).into_iter().chain([installed]);
-    let found = candidates.chain(std::env::split_paths(&paths).map(|dir| dir.join(name))).find(|path| path.is_file());
-    if found.is_none() {
-        eprintln!("SKIPPED: no {name} (run .ci/components, or set {variable})");
-    }
-    found
-}
 
 /// The ARN of a new KMS key.
 fn new_kms_key(kms: &Server) -> String {
@@ -85,8 +49,8 @@ fn new_kms_key(kms: &Server) -> String {
 }
 
 fn bao(program: &Path, vault: &Server, arguments: &[&str]) -> bool {
-    let mut command = Command::new(program);
-    command.args(arguments).env("BAO_ADDR", vault.url()).env("BAO_TOKEN", "root").env_remove("VAULT_TOKEN");
+    let mut command = command(program);
+    command.args(arguments).env("BAO_ADDR", vault.url()).env("BAO_TOKEN", "root");
     command.stdout(Stdio::null()).stderr(Stdio::null()).status().unwrap().success()
 }
 
@@ -145,7 +109,7 @@ fn rewrap(dir: &Path, to: &str, keys: usize) {
     assert_eq!((report["moved"].as_u64(), report["remaining"].as_u64()), (Some(keys as u64), Some(0)), "{report}");
     let open_everywhere = |entry: &serde_json::Value| entry["open_on"].as_array().unwrap().len() == 3;
     // A slow node is left out of the list.
-    eventually("every key open on every node", START, || {
+    eventually("every key open on every node", || {
         let (code, stdout, _) = output(&["keys", "list", "--dir", dir, "--json"]);
         let list: serde_json::Value = serde_json::from_str(&stdout).unwrap();
         let entries = list["data"].as_array().unwrap();
@@ -165,37 +129,31 @@ async fn ready(node: &ClusterClient) -> Result<(), String> {
 }
 
 async fn until_ready_is(node: &ClusterClient, good: impl Fn(&Result<(), String>) -> bool) {
-    let until = Instant::now() + START;
+    let deadline = Deadline::default();
     loop {
         let now = ready(node).await;
         if good(&now) {
             return;
         }
-        assert!(Instant::now() < until, "{now:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
+        deadline.pause(format!("{now:?}")).await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away() {
-    let Some(moto) = component("CONSIGNER_MOTO", "moto_server") else { return };
-    let Some(bao_program) = component("CONSIGNER_BAO", "bao") else { return };
-    let (work, home) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let kms = Server::start(&moto, home.path(), |port| {
-        ["-H", "127.0.0.1", "-p"].map(str::to_owned).into_iter().chain([port.to_string()]).collect()
-    });
-    let vault = Server::start(&bao_program, home.path(), |port| {
-        let flags = ["server", "-dev", "-dev-root-token-id=root", "-dev-no-store-token"].map(str::to_owned);
-        flags.into_iter().chain([format!("-dev-listen-address=127.0.0.1:{port}")]).collect()
-    });
-    eventually("an open vault", START, || bao(&bao_program, &vault, &["status"]).then_some(()));
+    let bao_program = need::bao();
+    let work = tempfile::tempdir().unwrap();
+    let home = tempfile::tempdir().unwrap();
+    let kms = Server::moto();
+    let vault = Server::bao(reserve_nodes(1), &[]);
+    eventually("an open vault", || bao(&bao_program, &vault, &["status"]).then_some(()));
     assert!(bao(&bao_program, &vault, &["secrets", "enable", "transit"]));
     assert!(bao(&bao_program, &vault, &["write", "-f", "transit/keys/signer"]));
     let overlay = overlay(home.path(), &new_kms_key(&kms), &kms, &vault);
-    let port = free_base_port(3).to_string();
+    let port = reserve_nodes(3).to_string();
     let arguments = ["--validators", "4", "--config-overlay", overlay.to_str().unwrap()];
     let first: Vec<&str> = ["--base-port", &port].into_iter().chain(arguments).collect();
-    let mut dev = Dev::start_in(work.path(), &first, &AWS);
+    let mut dev = start_dev_with(work.path(), &first, &AWS);
     dev.until_ready();
     let (chain, dir) = (mainnet(), work.path());
     let nodes = || -> Vec<ClusterClient> {
@@ -214,7 +172,7 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
     dev.signal(Signal::TERM);
     assert_eq!(dev.ended(STOP).code(), Some(0));
     drop(dev);
-    let mut dev = Dev::start_in(dir, &arguments, &AWS);
+    let mut dev = start_dev_with(dir, &arguments, &AWS);
     dev.until_ready();
 
     let leader = faults::leader(&deployment(dir).admin().unwrap()).await.unwrap();
@@ -224,13 +182,13 @@ async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away(
     rewrap(dir, "vault-transit", keys.len());
     load.more(20).await;
     // Vault hangs. Running nodes keep signing; a node that starts now waits and reports why.
-    signal_pid(vault.child.id(), Signal::STOP);
+    vault.signal(Signal::STOP);
     load.more(20).await;
     signal_pid(follower.pid, Signal::KILL);
     let node = deployment(dir).signer(1).unwrap().only(&follower.api_url);
     until_ready_is(&node, |now| now.as_ref().is_err_and(|why| why.contains("of sealer vault-transit: "))).await;
     load.more(20).await;
-    signal_pid(vault.child.id(), Signal::CONT);
+    vault.signal(Signal::CONT);
     until_ready_is(&node, Result::is_ok).await;
     rewrap(dir, "local", keys.len());
     load.more(20).await;
@@ -265,7 +223,7 @@ struct Rotation {
 impl Rotation {
     fn start() -> Self {
         let work = tempfile::tempdir().unwrap();
-        let mut dev = Dev::start(work.path(), &["--base-port", &free_base_port(3).to_string(), "--validators", "2"]);
+        let mut dev = start_dev(work.path(), &["--base-port", &reserve_nodes(3).to_string(), "--validators", "2"]);
         dev.until_ready();
         std::fs::copy(work.path().join("sealing.key"), work.path().join("old.key")).unwrap();
         consigner_keys::LocalSealer::create_key_file(&work.path().join("new.key")).unwrap();
@@ -287,7 +245,7 @@ impl Rotation {
         std::fs::write(&file, config.to_string()).unwrap();
         let before = deployment(dir).nodes[id - 1].clone();
         signal_pid(before.pid, Signal::TERM);
-        eventually("the restart", START, || (deployment(dir).nodes[id - 1].pid != before.pid).then_some(()));
+        eventually("the restart", || (deployment(dir).nodes[id - 1].pid != before.pid).then_some(()));
         let node = deployment(dir).signer(1).unwrap().only(&before.api_url);
         let is_closed = |why: &String| why.contains("fingerprint");
         until_ready_is(&node, |now| if is_ready { now.is_ok() } else { now.as_ref().is_err_and(is_closed) }).await;
@@ -304,7 +262,7 @@ impl Rotation {
     }
 
     fn until_open_everywhere(&self, keys: u64) {
-        eventually("every key open on every node", START, || {
+        eventually("every key open on every node", || {
             let status: serde_json::Value = serde_json::from_str(&self.run(&["cluster", "status", "--json"]).1).ok()?;
             let has_all = |node: &serde_json::Value| node["status"]["description"]["keys_open"] == keys;
             status["nodes"].as_array()?.iter().all(has_all).then_some(())
@@ -313,7 +271,7 @@ impl Rotation {
 
     /// A command leaves out a node that answers late.
     fn until_said(&self, command: &[&str], words: &str) {
-        eventually(words, START, || self.run(command).1.contains(words).then_some(()));
+        eventually(words, || self.run(command).1.contains(words).then_some(()));
     }
 
     fn metrics(&self, id: usize) -> String {
@@ -377,7 +335,7 @@ async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
     cluster.until_open_everywhere(6);
     assert!(cluster.metrics(2).contains("consigner_sealer_up{sealer=\"local\"} 0"), "it would not start");
     cluster.until_said(&["doctor"], "node 2, sealer local: cannot read the key file");
-    let log = eventually("a line about it", START, || {
+    let log = eventually("a line about it", || {
         std::fs::read_to_string(cluster.work.path().join("node2/log")).ok().filter(|log| log.contains("a sealer fails"))
     });
     assert_eq!(log.matches("a sealer fails").count(), 1, "{log}");

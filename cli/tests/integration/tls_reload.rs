@@ -1,9 +1,11 @@
 //! A real node whose certificates are replaced while it serves.
 
-use crate::common::{Dev, START, deployment, free_base_port, until};
+use crate::common::{deployment, start_dev};
 use consigner_api::client::ClusterClient;
 use consigner_net::ClientTls;
 use consigner_node::certs::CertificateDir;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::wait::until;
 use http::StatusCode;
 use std::path::Path;
 use std::time::Duration;
@@ -15,8 +17,8 @@ const DEADLINE: Duration = Duration::from_secs(60);
 #[tokio::test(flavor = "multi_thread")]
 async fn a_new_certificate_is_served_after_sighup_and_a_bad_one_is_not() {
     let (work, other) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let port = free_base_port(1).to_string();
-    let mut dev = Dev::start(work.path(), &["--nodes", "1", "--base-port", &port, "--validators", "1"]);
+    let port = reserve_nodes(1).to_string();
+    let mut dev = start_dev(work.path(), &["--nodes", "1", "--base-port", &port, "--validators", "1"]);
     dev.until_ready();
     let deployment = deployment(work.path());
     let client = |ca: &Path| {
@@ -30,7 +32,7 @@ async fn a_new_certificate_is_served_after_sighup_and_a_bad_one_is_not() {
     let (cert, key) = (work.path().join("certs/node1.pem"), work.path().join("certs/node1-key.pem"));
     std::fs::write(&cert, "no certificate").unwrap();
     hang_up(work.path());
-    until("the refusal of the bad file", START, async || log(work.path()).contains("TLS files not reloaded")).await;
+    until("the refusal of the bad file", async || log(work.path()).contains("TLS files not reloaded")).await;
     assert!(served(&client(&deployment.ca)).await, "the old certificate stays in use");
 
     let renewed = CertificateDir::new(other.path().to_owned());
@@ -38,7 +40,7 @@ async fn a_new_certificate_is_served_after_sighup_and_a_bad_one_is_not() {
     std::fs::copy(renewed.key("node1"), &key).unwrap();
     std::fs::copy(renewed.cert("node1"), &cert).unwrap();
     hang_up(work.path());
-    until("the new certificate", START, async || served(&client(&renewed.cert("ca"))).await).await;
+    until("the new certificate", async || served(&client(&renewed.cert("ca"))).await).await;
     assert!(!served(&client(&deployment.ca)).await, "nobody is shown the old one any more");
     assert!(served(&kept).await, "a connection that stands goes on");
 }

@@ -122,7 +122,9 @@ fn files_do_not_import_each_other() {
 #[test]
 fn no_crate_holds_more_than_a_fifth_of_the_code() {
     let mut lines: BTreeMap<String, usize> = BTreeMap::new();
-    for (module, code) in sources().iter().filter(|(module, _)| module[0] != "chaos-tests") {
+    for (module, code) in
+        sources().iter().filter(|(module, _)| !["chaos-tests", "testkit"].contains(&module[0].as_str()))
+    {
         *lines.entry(module[0].clone()).or_default() += code.lines().count();
     }
     let total: usize = lines.values().sum();

@@ -208,7 +208,7 @@ impl World {
         tls(&self.certs)
     }
 
-    /// Deadlines that no loaded machine reaches, and a short timeout for each attempt.
+    /// Timeouts that no loaded machine reaches, so that no second attempt changes which node sees a request.
     pub fn options(&self, endpoints: &[&str]) -> ConnectOptions {
         ConnectOptions {
             listen: Listen::Tcp("127.0.0.1:0".parse().unwrap()),
@@ -219,10 +219,22 @@ impl World {
             hosts: HostAllowlist::parse(&["127.0.0.1", "localhost"]).unwrap(),
             endpoints: endpoints.iter().map(|url| (*url).to_owned()).collect(),
             tls: self.tls(),
-            deadline: Duration::from_secs(30),
-            try_timeout: Duration::from_millis(150),
+            deadline: Duration::from_secs(50),
+            try_timeout: Duration::from_secs(30),
             follow_any: false,
         }
+    }
+
+    /// For tests that wait until the sidecar gives up.
+    pub fn impatient_options(&self, endpoints: &[&str], deadline: Duration) -> ConnectOptions {
+        ConnectOptions { deadline, try_timeout: deadline / 2, ..self.options(endpoints) }
+    }
+
+    /// For tests with a node that does not answer.
+    pub async fn hedging_sidecar(&self, nodes: &[&FakeNode]) -> Sidecar {
+        let urls: Vec<&str> = nodes.iter().map(|node| node.url.as_str()).collect();
+        let options = ConnectOptions { try_timeout: Duration::from_secs(1), ..self.options(&urls) };
+        Sidecar::start(options).await.unwrap()
     }
 
     pub async fn sidecar(&self, nodes: &[&FakeNode]) -> Sidecar {

@@ -18,8 +18,7 @@ async fn node(world: &World, instance: &'static str) -> FakeNode {
 /// Gives up early: these tests wait for it.
 async fn sidecar(world: &World, nodes: &[&FakeNode]) -> Sidecar {
     let urls: Vec<&str> = nodes.iter().map(|node| node.url.as_str()).collect();
-    let mut options = world.options(&urls);
-    options.deadline = Duration::from_secs(4);
+    let options = world.impatient_options(&urls, Duration::from_secs(4));
     Sidecar::start(options).await.unwrap()
 }
 

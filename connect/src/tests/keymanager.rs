@@ -2,6 +2,7 @@
 
 use super::harness::{FakeNode, Manner, NOT_NOW, SIGNED, World, error_of, is_signed};
 use crate::{CredentialFiles, KeyManagerOptions, Listen, Sidecar};
+use consigner_testkit::ports::reserve_port;
 use http::{Method, StatusCode};
 use std::time::Duration;
 
@@ -25,19 +26,12 @@ async fn sidecar(world: &World, signing: &FakeNode, managing: &[&str]) -> Sideca
     let identity = Some((world.certs.cert("admin"), world.certs.key("admin")));
     let credential = CredentialFiles { ca: world.certs.cert("ca"), identity, token: Some(token), read_token };
     let endpoints: Vec<String> = managing.iter().map(|url| (*url).to_owned()).collect();
-    // The port is free when it is checked, but another test may take it first.
-    for _ in 0..20 {
-        let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
-        let mut options = world.options(&[&signing.url]);
-        options.listen = Listen::Tcp(free);
-        let endpoints = endpoints.clone();
-        let credential = credential.clone();
-        options.key_manager = Some(KeyManagerOptions { listen: Listen::Tcp(free), endpoints, credential });
-        if let Ok(sidecar) = Sidecar::start(options).await {
-            return sidecar;
-        }
-    }
-    panic!("the sidecar does not start");
+
+    let address = ([127, 0, 0, 1], reserve_port()).into();
+    let mut options = world.options(&[&signing.url]);
+    options.listen = Listen::Tcp(address);
+    options.key_manager = Some(KeyManagerOptions { listen: Listen::Tcp(address), endpoints, credential });
+    Sidecar::start(options).await.unwrap()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -103,8 +97,7 @@ async fn a_stop_waits_for_the_answer_of_a_deletion() {
     let world = World::new();
     let go = std::sync::Arc::new(tokio::sync::Notify::new());
     let node = FakeNode::start(&world, Manner::Held(go.clone())).await;
-    let mut options = world.options(&[&node.url]);
-    options.deadline = Duration::from_millis(200);
+    let mut options = world.impatient_options(&[&node.url], Duration::from_millis(200));
     let identity = Some((world.certs.cert("admin"), world.certs.key("admin")));
     let credential = CredentialFiles { ca: world.certs.cert("ca"), identity, token: None, read_token };
     let endpoints = vec![node.url.clone()];

@@ -138,7 +138,7 @@ async fn a_burst_gets_past_a_frozen_node() {
     let world = World::new();
     let frozen = FakeNode::start(&world, Manner::Frozen).await;
     let well = FakeNode::start(&world, SIGNED).await;
-    let sidecar = world.sidecar(&[&frozen, &well]).await;
+    let sidecar = world.hedging_sidecar(&[&frozen, &well]).await;
     let burst: Vec<_> = (0..BURST).map(|_| world.send_later(&sidecar)).collect();
     for answer in burst {
         assert!(is_signed(&answer.await.unwrap()));
@@ -152,7 +152,7 @@ async fn a_burst_gets_past_a_frozen_node() {
 async fn behind_a_balancer_a_frozen_machine_is_left_with_its_connections() {
     let world = World::new();
     let balancer = FakeNode::start(&world, SIGNED).await;
-    let sidecar = world.sidecar(&[&balancer]).await;
+    let sidecar = world.hedging_sidecar(&[&balancer]).await;
     let burst: Vec<_> = (0..20).map(|_| world.send_later(&sidecar)).collect();
     for answer in burst {
         assert!(is_signed(&answer.await.unwrap()));

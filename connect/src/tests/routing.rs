@@ -2,14 +2,14 @@
 
 use super::harness::{FakeNode, Manner, NOT_NOW, PATIENCE, SIGN, SIGNED, World, error_of, is_signed};
 use crate::Sidecar;
+use consigner_testkit::ports::reserve_port;
 use http::header::{ALLOW, CONTENT_TYPE, RETRY_AFTER};
 use http::{Method, StatusCode};
 use std::time::Duration;
 
 /// A URL behind which nobody listens.
 pub(super) fn nobody() -> String {
-    let free = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
-    format!("https://{}", free.local_addr().unwrap())
+    format!("https://127.0.0.1:{}", reserve_port())
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -108,8 +108,7 @@ async fn a_redirect_leaves_the_endpoints_only_where_that_is_allowed() {
     let world = World::new();
     let stranger = FakeNode::start(&world, SIGNED).await;
     let follower = FakeNode::start(&world, Manner::Redirect(stranger.url.clone())).await;
-    let mut options = world.options(&[&follower.url]);
-    options.deadline = Duration::from_secs(2);
+    let mut options = world.impatient_options(&[&follower.url], Duration::from_secs(2));
     let sidecar = Sidecar::start(options.clone()).await.unwrap();
     let answer = world.sign(&sidecar).await;
     assert_eq!((answer.status, stranger.count()), (StatusCode::SERVICE_UNAVAILABLE, 0));
@@ -148,7 +147,7 @@ async fn behind_a_silent_node_another_one_is_asked() {
     let world = World::new();
     let frozen = FakeNode::start(&world, Manner::Frozen).await;
     let well = FakeNode::start(&world, SIGNED).await;
-    let sidecar = world.sidecar(&[&frozen, &well]).await;
+    let sidecar = world.hedging_sidecar(&[&frozen, &well]).await;
     assert!(is_signed(&world.sign(&sidecar).await));
     assert_eq!((frozen.count(), well.count()), (1, 1));
     assert!(is_signed(&world.sign(&sidecar).await));
@@ -161,7 +160,7 @@ async fn the_first_answer_wins_even_if_it_is_the_slow_ones() {
     let go = std::sync::Arc::new(tokio::sync::Notify::new());
     let slow = FakeNode::start(&world, Manner::Held(go.clone())).await;
     let frozen = FakeNode::start(&world, Manner::Frozen).await;
-    let sidecar = world.sidecar(&[&slow, &frozen]).await;
+    let sidecar = world.hedging_sidecar(&[&slow, &frozen]).await;
     let release = async {
         frozen.asked().await;
         go.notify_one();
@@ -177,7 +176,7 @@ async fn a_redirect_to_the_frozen_node_does_not_stop_the_search() {
     let frozen = FakeNode::start(&world, Manner::Frozen).await;
     let stale = FakeNode::start(&world, Manner::Redirect(frozen.url.clone())).await;
     let next = FakeNode::start(&world, NOT_NOW).await;
-    let sidecar = world.sidecar(&[&frozen, &stale, &next]).await;
+    let sidecar = world.hedging_sidecar(&[&frozen, &stale, &next]).await;
     let elect = async {
         next.asked().await;
         next.behave(SIGNED);
@@ -195,8 +194,7 @@ async fn nodes_that_are_gone_are_passed_over_and_said_when_all_are() {
     let sidecar = Sidecar::start(world.options(&[&gone, &well.url])).await.unwrap();
     assert!(is_signed(&world.sign(&sidecar).await));
 
-    let mut options = world.options(&[&gone]);
-    options.deadline = Duration::from_millis(300);
+    let options = world.impatient_options(&[&gone], Duration::from_millis(300));
     let sidecar = Sidecar::start(options).await.unwrap();
     let answer = world.sign(&sidecar).await;
     assert_eq!(answer.status, StatusCode::SERVICE_UNAVAILABLE);
@@ -212,8 +210,7 @@ async fn nodes_that_are_gone_are_passed_over_and_said_when_all_are() {
 async fn when_no_node_can_the_last_ones_own_words_are_passed_on() {
     let world = World::new();
     let (first, second) = (FakeNode::start(&world, NOT_NOW).await, FakeNode::start(&world, NOT_NOW).await);
-    let mut options = world.options(&[&first.url, &second.url]);
-    options.deadline = Duration::from_secs(2);
+    let options = world.impatient_options(&[&first.url, &second.url], Duration::from_secs(2));
     let sidecar = Sidecar::start(options).await.unwrap();
     let answer = world.sign(&sidecar).await;
     assert_eq!((answer.status, error_of(&answer).as_str()), (StatusCode::SERVICE_UNAVAILABLE, "no leader"));

@@ -3,6 +3,8 @@
 use crate::guest;
 use consigner_keyholder::image::{Contents, Measurements, Part, Ramdisk};
 use consigner_keyholder::test_nsm::TestRoot;
+use consigner_testkit::need;
+use consigner_testkit::process::command;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -59,10 +61,10 @@ impl Tools {
     fn module(&self, name: &str) -> Part {
         let path = format!("{name}.ko");
         let pattern = ["-name", &path, "-o", "-name", &format!("{path}.xz")].map(str::to_owned);
-        let found = String::from_utf8(output(Command::new("find").args(&self.modules).args(pattern))).unwrap();
+        let found = String::from_utf8(output(need::command("find").args(&self.modules).args(pattern))).unwrap();
         let found = found.lines().next().unwrap_or_else(|| panic!("CONSIGNER_VM_MODULES has no {path}"));
         Part {
-            bytes: output(Command::new("xz").args(["--decompress", "--stdout", "--force", found])),
+            bytes: output(need::command("xz").args(["--decompress", "--stdout", "--force", found])),
             path: path.into(),
         }
     }
@@ -70,7 +72,7 @@ impl Tools {
     /// The stand-ins, and the libraries of a test build.
     fn overlay(&self, root: &Path) -> Vec<u8> {
         let this = std::env::current_exe().unwrap();
-        let libraries = String::from_utf8(output(Command::new("ldd").arg(&this))).unwrap();
+        let libraries = String::from_utf8(output(need::command("ldd").arg(&this))).unwrap();
         let libraries: Vec<&str> = libraries.split_whitespace().filter(|word| word.starts_with('/')).collect();
         let directories = libraries.iter().flat_map(|path| Path::new(&path[1..]).ancestors().skip(1));
         let directories = directories.map(|path| path.to_str().unwrap()).filter(|path| !path.is_empty());
@@ -123,21 +125,21 @@ impl Machine {
         let megahertz = processor.lines().find(|line| line.starts_with("cpu MHz")).unwrap();
         let megahertz = megahertz.split([':', '.']).nth(1).unwrap().trim();
         let command_line = format!(
-            "{} quiet reboot=t tsc_early_khz={megahertz}000 rdinit=/test/init {}={} -- --exact {test} --nocapture \
+            "{} quiet reboot=t tsc_early_khz={megahertz}000 rdinit=/test/init {}={} -- --ignored --exact {test} --nocapture \
              --test-threads=1",
             String::from_utf8(sections(image, 2)).unwrap(),
             guest::NSM,
             nsm.as_deref().unwrap_or("none"),
         );
 
-        machine.start(Command::new(&tools.vsock).args(["--vm", "guest-cid=3,socket=vhost,uds-path=vsock"]));
+        machine.start(command(&tools.vsock).args(["--vm", "guest-cid=3,socket=vhost,uds-path=vsock"]));
         machine.wait("the vsock device", |machine| machine.path("vhost").exists()).await;
         let kind = std::env::var("CONSIGNER_VM_MACHINE").unwrap_or_else(|_| "microvm".to_owned());
         let options = "-accel tcg -cpu max -smp 2 -m 512 -object memory-backend-memfd,id=memory,size=512M,share=on \
             -chardev socket,id=vsock,path=vhost -device vhost-user-vsock-device,chardev=vsock -kernel kernel \
             -initrd ramdisk -nodefaults -no-user-config -display none -serial stdio -no-reboot";
         let chosen = ["-M", &format!("{kind},memory-backend=memory"), "-append", &command_line];
-        machine.start(Command::new(&tools.qemu).args(options.split_whitespace()).args(chosen));
+        machine.start(command(&tools.qemu).args(options.split_whitespace()).args(chosen));
         machine.wait("the heartbeat", |machine| machine.console().contains(guest::HEARTBEAT)).await;
         machine
     }

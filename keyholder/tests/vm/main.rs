@@ -23,20 +23,21 @@ use consigner_keys::keyholder::{
 use consigner_keys::{LocalSealer, MasterKey, SignPriority};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, Root, Signable, SignedObject};
+use consigner_testkit::need;
 use machine::{Machine, Tools};
 use tokio::net::UnixStream;
 
 const CLUSTER: ClusterId = ClusterId([7; 16]);
 
 /// Inside the machine, the calling test is its first process and does not return from here.
-fn tools() -> Option<Tools> {
+fn tools() -> Tools {
     guest::take_over();
-    Tools::find().inspect_err(|missing| eprintln!("SKIPPED: {missing}")).ok()
+    Tools::find().unwrap_or_else(|reason| need::missing("virtual-machine", reason))
 }
 
 #[tokio::test]
 async fn without_an_nsm_the_enclave_says_so_and_ends() {
-    let Some(tools) = tools() else { return };
+    let tools = tools();
     let (image, _) = tools.contents(b"{}".to_vec()).pack(None).unwrap();
     let test = "without_an_nsm_the_enclave_says_so_and_ends";
     let mut machine = Machine::boot(&tools, test, &image, &TestRoot::new().unwrap(), None).await;
@@ -46,7 +47,7 @@ async fn without_an_nsm_the_enclave_says_so_and_ends() {
 
 #[tokio::test]
 async fn an_enclave_attests_signs_and_refuses_a_double_vote() {
-    let Some(tools) = tools() else { return };
+    let tools = tools();
     let root = TestRoot::new().unwrap();
     let master_key = new_master_key();
     let settings = Settings { key_file_digest: Some(master_key.digest()), ..Settings::default() };

@@ -1,17 +1,16 @@
 //! Checks under valgrind that no branch and no address depends on a secret key.
 //!
 //! The secret is declared uninitialised, so that memcheck reports every such use of it, or of anything computed from it.
-//! `cargo test --release -p consigner-keys --lib constant_time` checks it with the release build's settings.
+//! `.ci/scheduled` checks it with the release build's settings.
 //!
 //! Not checked: other processors than x86-64, instructions whose duration depends on their operands, and blst's ADX
 //! assembly, since valgrind makes blst choose the older one.
-#![expect(clippy::print_stderr, reason = "says why the test is skipped")]
 
 use super::{SecretKey, Table, hash_to_curve, multiply};
 use crate::development::interop_secret;
 use consigner_rules::Root;
+use consigner_testkit::need;
 use std::hint::black_box;
-use std::process::Command;
 
 /// blst multiplies each inverse back and branches on the result, which is always one.
 const SELF_CHECK_OF_INVERSES: &str = "{\ninverse\nMemcheck:Cond\nfun:reciprocal_fp*\n}\n";
@@ -49,15 +48,12 @@ fn reports<T>(work: impl FnOnce() -> T) -> usize {
 fn run_again_under_valgrind() {
     let suppressions = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&suppressions, SELF_CHECK_OF_INVERSES).unwrap();
-    let output = Command::new("valgrind")
+    let output = need::command("valgrind")
         .args(["--quiet", "--leak-check=no", &format!("--suppressions={}", suppressions.path().display())])
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", "bls::constant_time::nothing_depends_on_the_secret"])
-        .output();
-    let output = match output {
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => return eprintln!("SKIPPED: no valgrind"),
-        other => other.unwrap(),
-    };
+        .args(["--ignored", "--exact", "bls::constant_time::nothing_depends_on_the_secret"])
+        .output()
+        .unwrap();
     let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && said.contains("1 passed"), "{said}");
 }

@@ -91,7 +91,7 @@ fn number(digits: &[i128], base: i128) -> SecretKey {
 
 #[test]
 fn signs_the_official_vectors() {
-    let Some(cases) = load("bls/sign") else { return };
+    let cases = load("bls/sign");
     for (name, case) in cases {
         let secret = SecretKey::from_bytes(&decode_fixed(text(&case, "/input/privkey")).unwrap());
         let root: Root = text(&case, "/input/message").parse().unwrap();
@@ -113,7 +113,7 @@ fn the_text_of_a_secret_is_that_secret() {
 
 #[test]
 fn verifies_the_official_vectors() {
-    let Some(cases) = load("bls/verify") else { return };
+    let cases = load("bls/verify");
     for (name, case) in cases {
         let public_key = text(&case, "/input/pubkey").parse();
         let root = text(&case, "/input/message").parse().unwrap();
@@ -130,7 +130,7 @@ fn verifies_the_official_vectors() {
 fn hashes_the_official_vectors() {
     // The suite of RFC 9380, appendix J.10.1, uses this domain.
     const DOMAIN: &[u8] = b"QUUX-V01-CS02-with-BLS12381G2_XMD:SHA-256_SSWU_RO_";
-    let Some(cases) = load("bls/hash_to_G2") else { return };
+    let cases = load("bls/hash_to_G2");
     for (name, case) in cases {
         let point = hash_message(text(&case, "/input/msg").as_bytes(), DOMAIN);
         let coordinates = coordinates(&point);
@@ -157,7 +157,7 @@ fn coordinates(point: &HashedRoot) -> [[String; 2]; 2] {
 fn signs_all_requests_of_the_executable_specification() {
     // The key that the vectors use for all known answers.
     let secret: SecretKey = "0x000000000019d6689c085ae165831e934ff763ae46a2a6c172b3f1b60a8ce26f".parse().unwrap();
-    let Some(cases) = load("signing-kat") else { return };
+    let cases = load("signing-kat");
     assert!(cases.len() >= 118, "only {} vectors", cases.len());
     for (name, case) in cases {
         assert_eq!(secret.public_key().to_string(), text(&case, "/expected/pubkey"), "{name}");

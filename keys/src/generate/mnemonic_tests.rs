@@ -62,7 +62,7 @@ fn number(decimal: &str) -> [u8; 32] {
 
 #[test]
 fn the_vectors_of_eip_2333() {
-    let Some(files) = vectors::load("eip2333") else { return };
+    let files = vectors::load("eip2333");
     let cases: Vec<Value> = files.into_iter().flat_map(|(_, file)| file.as_array().unwrap().clone()).collect();
     assert!(cases.len() >= 4);
     for case in cases {

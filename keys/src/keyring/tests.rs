@@ -7,10 +7,11 @@ use crate::sealing::seal;
 use crate::sealing::tests::{CLUSTER, altered, assert_fails, data_key, sealed_under_a_foreign_name};
 use consigner_rules::permit::UnslashableType;
 use consigner_rules::{Root, Unslashable};
+use consigner_testkit::wait::eventually;
 use std::pin::{Pin, pin};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 /// For conditions that hold within milliseconds on a quiet machine.
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -45,11 +46,7 @@ fn poll<F: Future>(future: Pin<&mut F>) -> Poll<F::Output> {
 }
 
 fn wait_until(condition: impl Fn() -> bool) {
-    let start = Instant::now();
-    while !condition() {
-        assert!(start.elapsed() < DEADLINE, "the condition did not come about");
-        thread::yield_now();
-    }
+    eventually("the condition", || condition().then_some(()));
 }
 
 async fn within<F: Future>(future: F) -> F::Output {

@@ -1,8 +1,10 @@
 //! EIP-2335 keystores: the official vectors, and round trips.
 
-use crate::support::{ERC_PASSWORD, ERC_SECRET, WEAK, document, parse, same, utf16, vectors};
+use crate::support::{ERC_PASSWORD, ERC_SECRET, WEAK, document, parse, same, utf16};
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{Kdf, Keystore, KeystoreError, Password};
+use consigner_testkit::need;
+use consigner_testkit::seed;
 use proptest::prelude::*;
 use serde_json::{Value, json};
 use std::collections::BTreeSet;
@@ -10,7 +12,7 @@ use std::fs;
 
 #[test]
 fn the_test_cases_of_erc_2335_open() {
-    let Some(folder) = vectors("keystore-v4") else { return };
+    let folder = need::vectors("keystore-v4");
     let expected = ERC_SECRET.parse().unwrap();
     for file in ["erc2335_scrypt.json", "erc2335_pbkdf2.json"] {
         let keystore = Keystore::parse(&fs::read(folder.join(file)).unwrap()).unwrap();
@@ -55,7 +57,7 @@ const CASES: &[(&str, Option<&str>)] = &[
 
 #[test]
 fn every_vector_opens_or_is_refused_with_its_reason() {
-    let Some(folder) = vectors("keystore-v4/valid-and-invalid") else { return };
+    let folder = need::vectors("keystore-v4/valid-and-invalid");
     let there: BTreeSet<String> =
         fs::read_dir(&folder).unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect();
     let listed: BTreeSet<String> = CASES.iter().map(|(file, _)| (*file).to_owned()).collect();
@@ -170,7 +172,7 @@ fn nothing_shows_a_secret() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(128) })]
+    #![proptest_config(seed::cases(128))]
 
     #[test]
     fn what_is_encrypted_is_decrypted(

@@ -1,15 +1,16 @@
 //! The keystore directories of every client, and malformed ones.
 
-use crate::support::{keystore, load_all, name, utf16, vectors, write};
+use crate::support::{keystore, load_all, name, utf16, write};
 use consigner_keys::keystore::DecryptPool;
 use consigner_keys::source::{Candidate, DirectorySource, Material, Outcome, Passwords, SourceError, Warning};
 use consigner_rules::PublicKey;
+use consigner_testkit::need;
 use std::collections::BTreeSet;
 use std::fs::{self, File};
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 use std::time::{Duration, SystemTime};
 
 fn source(keystores: impl Into<PathBuf>, passwords: Passwords) -> DirectorySource {
@@ -49,7 +50,7 @@ async fn open(candidates: Vec<Candidate>) -> BTreeSet<PublicKey> {
 
 #[tokio::test]
 async fn every_layout_of_the_vectors_gives_all_keys() {
-    let Some(root) = vectors("keystore-layouts") else { return };
+    let root = need::vectors("keystore-layouts");
     let expected: BTreeSet<PublicKey> = serde_json::from_slice(&fs::read(root.join("pubkeys.json")).unwrap()).unwrap();
     let directory = |folder: &str| Passwords::Directory(root.join(folder));
     for (client, keystores, passwords) in [
@@ -454,7 +455,7 @@ fn a_keystore_that_is_locked_itself_is_not_read() {
     // As Nimbus does; such a lock keeps out other processes only.
     let script = "import fcntl, sys\nheld = open(sys.argv[1], 'r+')\nfcntl.lockf(held, fcntl.LOCK_EX)\nprint('locked', \
                   flush=True)\nsys.stdin.read()";
-    let mut command = Command::new("python3");
+    let mut command = need::command("python3");
     let mut nimbus =
         command.args(["-c", script]).arg(&file).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
     BufReader::new(nimbus.stdout.take().unwrap()).read_line(&mut String::new()).unwrap();

@@ -1,13 +1,15 @@
 //! The KMS sealer against a real KMS API (moto): wrapping, opening, moved aliases, and the standard chain of credentials.
 
 use crate::sealers_support::fake::{Fake, Reply};
-use crate::sealers_support::{CLUSTER, Component, OTHER_CLUSTER, component, free_port, in_child, until};
+use crate::sealers_support::{CLUSTER, OTHER_CLUSTER, until};
 use aws_config::{BehaviorVersion, Region};
 use consigner_keys::development::interop_secret;
 use consigner_keys::remote::{AwsConfig, Failure};
 use consigner_keys::sealing::UnwrapError;
 use consigner_keys::{AwsKmsConfig, AwsKmsSealer, Sealer, SealerError, seal, unseal};
 use consigner_rules::command::DataKey;
+use consigner_testkit::process::in_child;
+use consigner_testkit::server::Server;
 use std::ffi::OsString;
 use std::fs;
 
@@ -16,15 +18,13 @@ const REGION: &str = "us-east-1";
 /// moto and its address. Its KMS ignores credentials but requires a signature.
 struct Moto {
     /// None when another process started it.
-    _process: Option<Component>,
+    _process: Option<Server>,
     address: String,
 }
 
-fn moto() -> Option<Moto> {
-    let program = component("CONSIGNER_MOTO", "moto_server")?;
-    let port = free_port();
-    let process = Component::start(&program, port, &["-H", "127.0.0.1", "-p", &port.to_string()]);
-    Some(Moto { _process: Some(process), address: format!("http://127.0.0.1:{port}") })
+fn moto() -> Moto {
+    let process = Server::moto();
+    Moto { address: process.url(), _process: Some(process) }
 }
 
 impl Moto {
@@ -81,7 +81,7 @@ async fn kms_wraps_and_opens_data_keys() {
     if !in_child(&KEYS) {
         return;
     }
-    let Some(moto) = moto() else { return };
+    let moto = moto();
     let arn = moto.new_key().await;
     let sealer = moto.sealer(&arn).await;
     let (data_key, open) = sealer.generate(&CLUSTER).await.unwrap();
@@ -102,7 +102,7 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
     if !in_child(&KEYS) {
         return;
     }
-    let Some(moto) = moto() else { return };
+    let moto = moto();
     let sealer = moto.sealer(&moto.new_key().await).await;
     let (first, _) = sealer.generate(&CLUSTER).await.unwrap();
     let (second, _) = sealer.generate(&CLUSTER).await.unwrap();
@@ -144,7 +144,7 @@ async fn a_moved_alias_makes_data_keys_old_but_they_open() {
     if !in_child(&KEYS) {
         return;
     }
-    let Some(moto) = moto() else { return };
+    let moto = moto();
     let (old, new) = (moto.new_key().await, moto.new_key().await);
     let admin = moto.admin();
     admin.create_alias().alias_name("alias/consigner").target_key_id(&old).send().await.unwrap();
@@ -170,7 +170,7 @@ async fn a_key_that_is_not_there_is_not_found() {
     if !in_child(&KEYS) {
         return;
     }
-    let Some(moto) = moto() else { return };
+    let moto = moto();
     let sealer = moto.sealer("alias/nowhere").await;
     let error = sealer.generate(&CLUSTER).await.unwrap_err();
     assert_eq!(call_failure(&error), Failure::NotFound, "{error}");
@@ -193,7 +193,7 @@ fn with_moto(environment: &[(&str, OsString)]) -> Option<String> {
     if let Ok(address) = std::env::var(ADDRESS) {
         return Some(address);
     }
-    let moto = moto()?;
+    let moto = moto();
     let mut all = vec![(ADDRESS, OsString::from(&moto.address)), ("AWS_EC2_METADATA_DISABLED", "true".into())];
     for (variable, value) in environment {
         let value = value.to_str().unwrap().replace("{moto}", &moto.address);
@@ -257,7 +257,7 @@ async fn credentials_come_from_the_instance_role() {
     ];
     let Some(address) = with_moto(&environment) else {
         let asked = metadata.requests().iter().any(|request| request.path.ends_with("/signer"));
-        assert!(asked || component("CONSIGNER_MOTO", "moto_server").is_none());
+        assert!(asked);
         return;
     };
     generates(&address, None).await.unwrap();
@@ -292,7 +292,7 @@ async fn a_key_is_asked_for_in_the_region_of_its_arn() {
     if !in_child(&environment) {
         return;
     }
-    let Some(moto) = moto() else { return };
+    let moto = moto();
     let arn = moto.new_key().await;
     let node = async |key_id: &str, region: Option<&str>| {
         let aws = AwsConfig { region: region.map(str::to_owned), endpoint: Some(moto.address.clone()), profile: None };

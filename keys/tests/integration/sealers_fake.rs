@@ -1,11 +1,12 @@
 //! Sealers against servers that fail on purpose: refusals, throttling, outages, silence, nonsense.
 
+use crate::sealers_support::CLUSTER;
 use crate::sealers_support::fake::{Fake, Reply, Request};
-use crate::sealers_support::{CLUSTER, in_child};
 use consigner_keys::remote::{AwsConfig, Failure, VaultAuth, VaultConfig};
 use consigner_keys::sealing::UnwrapError;
 use consigner_keys::{AwsKmsConfig, AwsKmsSealer, Sealer, SealerError, VaultTransitConfig, VaultTransitSealer};
 use consigner_rules::command::DataKey;
+use consigner_testkit::process::in_child;
 use std::time::Duration;
 use zeroize::Zeroizing;
 

@@ -1,11 +1,12 @@
 //! S7 for key services: at the most talkative log level, no log line, error or Debug form shows a token, a credential or
 //! a data key.
 
+use crate::sealers_support::CLUSTER;
 use crate::sealers_support::fake::{Fake, Reply, Request};
-use crate::sealers_support::{CLUSTER, in_child};
 use consigner_keys::remote::{AwsConfig, VaultAuth, VaultConfig};
 use consigner_keys::source::{AwsSecretsSource, VaultKvSource};
 use consigner_keys::{AwsKmsConfig, AwsKmsSealer, Sealer, VaultTransitConfig, VaultTransitSealer};
+use consigner_testkit::process::in_child;
 use std::io::Write;
 use std::sync::{Arc, Mutex};
 use zeroize::Zeroizing;

@@ -2,12 +2,13 @@
 
 use crate::sealers_support::bao::{Bao, SIGNER_POLICY};
 use crate::sealers_support::fake::{Fake, Reply};
-use crate::sealers_support::{CLUSTER, OTHER_CLUSTER, in_child, until};
+use crate::sealers_support::{CLUSTER, OTHER_CLUSTER, until};
 use consigner_keys::development::interop_secret;
 use consigner_keys::remote::{Failure, VaultAuth, VaultConfig};
 use consigner_keys::sealing::UnwrapError;
 use consigner_keys::{Sealer, SealerError, VaultTransitConfig, VaultTransitSealer, seal, unseal};
 use consigner_rules::command::DataKey;
+use consigner_testkit::process::in_child;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -70,7 +71,7 @@ fn call_failure(error: &SealerError) -> Failure {
 
 #[tokio::test]
 async fn transit_wraps_and_opens_data_keys() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
     let (data_key, open) = sealer.generate(&CLUSTER).await.unwrap();
     assert_eq!((data_key.sealer.as_str(), sealer.kind()), ("vault-transit", "vault-transit"));
@@ -90,7 +91,7 @@ async fn transit_wraps_and_opens_data_keys() {
 
 #[tokio::test]
 async fn a_record_of_another_cluster_or_data_key_does_not_open() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
     let (first, _) = sealer.generate(&CLUSTER).await.unwrap();
     let (second, _) = sealer.generate(&CLUSTER).await.unwrap();
@@ -119,7 +120,7 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
 
 #[tokio::test]
 async fn a_rotated_key_makes_data_keys_old_but_they_open() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
     bao.run(&["write", "-f", "transit/keys/signer/rotate"]);
@@ -141,7 +142,7 @@ async fn a_rotated_key_makes_data_keys_old_but_they_open() {
 
 #[tokio::test]
 async fn a_missing_right_is_named_and_helps_once_it_is_granted() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     bao.policy("signer", "path \"transit/encrypt/signer\" { capabilities = [\"update\"] }");
     let auth = app_role(&bao, "1h");
     let sealer = connect(&bao, auth, "signer");
@@ -168,7 +169,7 @@ fn app_role_again(bao: &Bao) -> VaultAuth {
 
 #[tokio::test]
 async fn a_sealed_server_says_so_and_works_once_it_is_unsealed() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
     bao.run(&["operator", "seal"]);
@@ -183,7 +184,7 @@ async fn a_sealed_server_says_so_and_works_once_it_is_unsealed() {
 
 #[tokio::test]
 async fn a_server_that_comes_later_is_found() {
-    let Some(mut bao) = Bao::start() else { return };
+    let mut bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
     bao.stop();
     let error = sealer.generate(&CLUSTER).await.unwrap_err();
@@ -198,7 +199,7 @@ async fn a_server_that_comes_later_is_found() {
 
 #[tokio::test]
 async fn a_wrong_secret_id_is_named_and_a_new_one_is_taken_from_the_file() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     let auth = app_role(&bao, "1h");
     let VaultAuth::AppRole { secret_id_file, .. } = &auth else { panic!("an AppRole") };
     let good = fs::read_to_string(secret_id_file).unwrap();
@@ -218,7 +219,7 @@ async fn a_wrong_secret_id_is_named_and_a_new_one_is_taken_from_the_file() {
 
 #[tokio::test]
 async fn a_revoked_token_is_replaced_by_a_new_login() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     let sealer = connect(&bao, app_role(&bao, "1h"), "signer");
     let (data_key, _) = sealer.generate(&CLUSTER).await.unwrap();
     bao.run(&["token", "revoke", "-mode=path", "auth/approle"]);
@@ -229,7 +230,7 @@ async fn a_revoked_token_is_replaced_by_a_new_login() {
 
 #[tokio::test]
 async fn a_token_is_renewed_while_nobody_calls() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     let periodic = bao.field("token", &["token", "create", "-policy=signer", "-period=20s", "-orphan"]);
     let sealer = connect(&bao, token(&bao, &periodic), "signer");
     // Each renewal comes after two thirds of the TTL, so after the second the token has outlived its first lease.
@@ -241,7 +242,7 @@ async fn a_token_is_renewed_while_nobody_calls() {
 
 #[tokio::test]
 async fn a_token_at_the_end_of_its_longest_life_is_replaced() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     let sealer = connect(&bao, app_role(&bao, "3s"), "signer");
     // On a busy machine, so short a TTL may expire before the token is used.
     let generates = async || sealer.generate(&CLUSTER).await.map(|(data_key, _)| data_key);
@@ -255,7 +256,7 @@ async fn a_token_at_the_end_of_its_longest_life_is_replaced() {
 
 #[tokio::test]
 async fn an_expired_token_is_named_and_a_new_one_is_taken_from_the_file() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     let revoked = bao.field("token", &["token", "create", "-policy=signer"]);
     bao.run(&["token", "revoke", &revoked]);
     let sealer = connect(&bao, token(&bao, &revoked), "signer");
@@ -274,7 +275,7 @@ async fn an_expired_token_is_named_and_a_new_one_is_taken_from_the_file() {
 
 #[tokio::test]
 async fn a_namespace_has_its_own_keys() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     bao.run(&["namespace", "create", "staking"]);
     bao.run(&["secrets", "enable", "-namespace=staking", "transit"]);
     bao.run(&["write", "-namespace=staking", "-f", "transit/keys/signer"]);
@@ -289,7 +290,7 @@ async fn a_namespace_has_its_own_keys() {
 
 #[tokio::test]
 async fn only_the_configured_authority_is_trusted_and_a_certificate_logs_in() {
-    let Some(bao) = Bao::start_tls() else { return };
+    let bao = Bao::start_tls();
     let (cert, key) = bao.client_certificate("signer");
     let (_, stranger_key) = bao.client_certificate("stranger");
     let auth = |role: Option<&str>, key: &Path| VaultAuth::Certificate {
@@ -331,7 +332,7 @@ fn root() -> zeroize::Zeroizing<String> {
 
 #[tokio::test]
 async fn a_service_account_logs_in() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     // The Kubernetes API server's review of the pod's token.
     let reviewer = Fake::start(|_, request| {
         let good = request.path == "/apis/authentication.k8s.io/v1/tokenreviews" && request.body.contains("eyJ");
@@ -404,7 +405,7 @@ async fn settings_that_cannot_work_are_refused_at_once() {
 // The test's checks of Vault block their thread, and renewal must continue meanwhile.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_role_whose_rights_come_from_a_group_logs_in_and_renews() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     let auth = app_role(&bao, "1h");
     bao.run(&["write", "auth/approle/role/signer", "token_policies=", "token_no_default_policy=true", "token_ttl=6s"]);
     bao.policy("renews", "path \"auth/token/renew-self\" { capabilities = [\"update\"] }");
@@ -432,7 +433,7 @@ async fn a_role_whose_rights_come_from_a_group_logs_in_and_renews() {
 
 #[tokio::test]
 async fn a_key_that_is_missing_behind_or_soft_deleted_is_named_and_heals() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     bao.policy("any", "path \"transit/+/later\" { capabilities = [\"update\"] }");
     let sealer = connect(&bao, token(&bao, &bao.field("token", &["token", "create", "-policy=any"])), "later");
     let is = |error: SealerError, failure: Failure, words: &str| {
@@ -470,7 +471,7 @@ async fn the_configured_authority_suffices_on_a_system_without_any() {
     if !in_child(&environment) {
         return;
     }
-    let Some(mut bao) = Bao::start_tls() else { return };
+    let mut bao = Bao::start_tls();
     connect(&bao, token(&bao, "root"), "signer").generate(&CLUSTER).await.unwrap();
     bao.ca = None;
     let error = try_connect(&bao, token(&bao, "root"), None, "signer").unwrap_err();

@@ -1,7 +1,6 @@
 //! Keys in a real Secrets Manager (moto): in bulk by names and tags, several in a secret, one by name.
 
 use crate::sealers_support::fake::{Fake, Reply};
-use crate::sealers_support::{Component, component, free_port, in_child};
 use aws_config::{BehaviorVersion, Region};
 use aws_sdk_kms::config::Credentials;
 use aws_sdk_secretsmanager::primitives::Blob;
@@ -10,29 +9,29 @@ use consigner_keys::remote::AwsConfig;
 use consigner_keys::source::{AwsSecretCredentials, AwsSecretSpec, AwsSecretsSource, RemoteSecret, fetcher};
 use consigner_keys::{Candidate, Material, SecretKey, SourceError};
 use consigner_rules::PublicKey;
+use consigner_testkit::process::in_child;
+use consigner_testkit::server::Server;
 use std::collections::BTreeSet;
 
 const REGION: &str = "us-east-1";
 const KEYS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "node"), ("AWS_SECRET_ACCESS_KEY", "node")];
 
 struct Moto {
-    _process: Component,
+    _process: Server,
     address: String,
     admin: aws_sdk_secretsmanager::Client,
 }
 
-fn moto() -> Option<Moto> {
-    let program = component("CONSIGNER_MOTO", "moto_server")?;
-    let port = free_port();
-    let process = Component::start(&program, port, &["-H", "127.0.0.1", "-p", &port.to_string()]);
-    let address = format!("http://127.0.0.1:{port}");
+fn moto() -> Moto {
+    let process = Server::moto();
+    let address = process.url();
     let config = aws_sdk_secretsmanager::Config::builder()
         .behavior_version(BehaviorVersion::v2026_01_12())
         .region(Region::new(REGION))
         .endpoint_url(&address)
         .credentials_provider(Credentials::new("admin", "admin", None, None, "test"))
         .build();
-    Some(Moto { _process: process, address, admin: aws_sdk_secretsmanager::Client::from_conf(config) })
+    Moto { _process: process, address, admin: aws_sdk_secretsmanager::Client::from_conf(config) }
 }
 
 impl Moto {
@@ -82,7 +81,7 @@ async fn secrets_are_found_by_name_and_tags_and_hold_one_or_many_keys() {
     if !in_child(&KEYS) {
         return;
     }
-    let Some(moto) = moto() else { return };
+    let moto = moto();
     let many: Vec<String> = (100..300).map(key).collect();
     moto.put("validators/one", &key(1), &[("team", "a"), ("net", "main")]).await;
     moto.put("validators/two", &format!("0x{}\n", key(2)), &[("team", "b"), ("net", "main")]).await;
@@ -109,7 +108,7 @@ async fn more_secrets_than_a_page_are_all_found_and_bad_ones_do_not_stop_the_oth
     if !in_child(&KEYS) {
         return;
     }
-    let Some(moto) = moto() else { return };
+    let moto = moto();
     for index in 0..130 {
         moto.put(&format!("v/{index:03}"), &key(index), &[]).await;
     }
@@ -130,7 +129,7 @@ async fn one_secret_of_a_key_configuration_is_fetched_with_its_own_credentials()
     if !in_child(&none) {
         return;
     }
-    let Some(moto) = moto() else { return };
+    let moto = moto();
     moto.put("mine", &key(7), &[]).await;
     let spec = |name: &str, credentials: bool| AwsSecretSpec {
         region: REGION.into(),

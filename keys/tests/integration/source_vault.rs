@@ -45,7 +45,7 @@ fn errors(candidates: Vec<Candidate>) -> Vec<(String, SourceError)> {
 
 #[tokio::test]
 async fn everything_below_a_folder_is_found() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     let value = |index: u64| format!("value={}", key(index));
     put(&bao, "secret/validators/one", &[&value(1), "comment=not a key"]);
     put(&bao, "secret/validators/deep/er/two", &[&value(2)]);
@@ -74,7 +74,7 @@ async fn everything_below_a_folder_is_found() {
 
 #[tokio::test]
 async fn bad_secrets_do_not_stop_the_others_and_say_why() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     put(&bao, "secret/v/good", &[&format!("value={}", key(1))]);
     put(&bao, "secret/v/text", &["value=password"]);
     let path = bao.folder().join("number.json");
@@ -127,7 +127,7 @@ fn spec(bao: &Bao, key_path: &str, key_name: &str, token: &str) -> VaultSecretSp
 
 #[tokio::test]
 async fn one_secret_of_a_key_configuration_is_fetched() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     put(&bao, "secret/validators/one", &[&format!("value={}", key(1)), &format!("second={}", key(2))]);
     let path = "/v1/secret/data/validators/one";
     assert_eq!(found(&fetch_vault_secret(&spec(&bao, path, "value", "root")).await), [public_key(1)].into());
@@ -152,7 +152,7 @@ async fn one_secret_of_a_key_configuration_is_fetched() {
 
 #[tokio::test]
 async fn a_known_server_is_trusted_by_its_fingerprint() {
-    let Some(bao) = Bao::start_tls() else { return };
+    let bao = Bao::start_tls();
     put(&bao, "secret/one", &[&format!("value={}", key(1))]);
     let file = bao.folder().join("known-servers");
     let spec = VaultSecretSpec {
@@ -181,7 +181,7 @@ async fn a_known_server_is_trusted_by_its_fingerprint() {
 
 #[tokio::test]
 async fn an_empty_folder_is_no_failure_but_another_engine_is() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     assert!(source(&bao, "root", "nothing/yet").read().await.unwrap().is_empty());
     assert!(source(&bao, "root", "").read().await.unwrap().is_empty());
 
@@ -204,7 +204,7 @@ async fn an_empty_folder_is_no_failure_but_another_engine_is() {
 
 #[tokio::test]
 async fn a_rate_limit_fails_no_secret() {
-    let Some(bao) = Bao::start() else { return };
+    let bao = Bao::start();
     for index in 0..8 {
         put(&bao, &format!("secret/v/{index}"), &[&format!("value={}", key(index))]);
     }

@@ -1,12 +1,14 @@
 //! Calls between nodes.
 
 use crate::support;
+use consigner_testkit::wait::PATIENCE;
+use consigner_testkit::wait::until;
 use std::error::Error as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use crate::support::pki::{LONG, Pki};
-use crate::support::{Open, config, echo, open, open_with, until};
+use crate::support::{Open, config, echo, open, open_with};
 use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_net::tls::ALPN_PEER;
@@ -106,7 +108,7 @@ async fn a_restarted_server_is_found_again() {
     let began = Instant::now();
     let (_, body) = call(&channel, b"again").await.unwrap();
     assert_eq!(body.as_ref(), b"again");
-    assert!(began.elapsed() < support::PATIENCE, "found after {:?}", began.elapsed());
+    assert!(began.elapsed() < PATIENCE, "found after {:?}", began.elapsed());
     assert_eq!(server.counters.accepted.get(), 1);
 }
 
@@ -189,7 +191,7 @@ async fn a_frozen_server_costs_only_the_callers_deadline() {
     let error = channel.call("/", &[], Bytes::new(), deadline, LIMIT).await.expect_err("frozen");
     assert!(matches!(error, ChannelError::Deadline { sent: false, .. }), "{error:?}");
     assert!(error.is_unreachable());
-    assert!(began.elapsed() < support::PATIENCE, "took {:?}", began.elapsed());
+    assert!(began.elapsed() < PATIENCE, "took {:?}", began.elapsed());
 }
 
 #[tokio::test]
@@ -287,7 +289,7 @@ async fn a_server_that_dies_under_a_call_is_closed_not_unreachable() {
     let error = pending.await.unwrap().expect_err("cut");
     assert!(matches!(error, ChannelError::Closed { .. }), "{error:?}");
     assert!(!error.is_unreachable(), "it may have been processed");
-    until("the end to be noticed", || !channel.is_connected()).await;
+    until("the end to be noticed", async || !channel.is_connected()).await;
     assert!(!channel.fell_silent());
 }
 

@@ -1,6 +1,7 @@
 //! The HTTPS client: redirects, kept-alive connections, precise failures.
 
 use crate::support;
+use consigner_testkit::wait::until;
 use std::time::Duration;
 
 use crate::support::pki::{LONG, Pki};
@@ -92,7 +93,7 @@ async fn concurrent_requests_get_connections_of_their_own_and_keep_a_few() {
         });
     }
     requests.join_all().await;
-    support::until("all but four to be closed", || server.counters.open() <= 4).await;
+    until("all but four to be closed", async || server.counters.open() <= 4).await;
 }
 
 #[tokio::test]

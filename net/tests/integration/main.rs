@@ -4,11 +4,17 @@
 #[path = "../support/mod.rs"]
 mod support;
 
+mod addresses;
+mod admin_ca;
 mod channel;
 mod client;
-mod hostile_http2;
+mod flood;
+mod listener;
 mod oauth;
 mod oauth_url;
 mod peer;
+mod reload;
+mod revocation;
 mod revocation_lists;
+mod tls;
 mod trust;

@@ -1,6 +1,7 @@
 //! Tokens that must be accepted, and those that must not.
 
 use crate::support;
+use consigner_testkit::wait::until;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -294,14 +295,14 @@ async fn a_file_is_watched_and_a_bad_one_changes_nothing() {
     let issuer = Issuer::new();
     let (verifier, file) = (&issuer.verifier, issuer.dir.path().join("keys.json"));
     std::fs::write(&file, "half a fi").unwrap();
-    support::until("the bad file to be seen", || verifier.status().error.is_some()).await;
+    until("the bad file to be seen", async || verifier.status().error.is_some()).await;
     let status = verifier.status();
     assert!((status.keys, status.is_usable) == (3, true) && status.error.unwrap().contains("not JSON"));
     issuer.accepts(&issuer.ed.token(&claims(""))).await;
 
     let next = Signer::ec("next");
     std::fs::write(&file, set(&[&next])).unwrap();
-    support::until("the new set", || verifier.status().keys == 1).await;
+    until("the new set", async || verifier.status().keys == 1).await;
     verifier.verify(&next.token(&claims(""))).await.unwrap();
     assert_eq!(verifier.status().error, None);
     verifier.verify(&issuer.ed.token(&claims(""))).await.expect_err("withdrawn");

@@ -1,5 +1,6 @@
 //! Key sets behind a URL: fetched, refreshed, replaced, unreachable, slow, hostile.
 
+use consigner_testkit::wait::until;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
@@ -7,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::jwt::{AUDIENCE, ISSUER, Signer, claims, set};
 use crate::support::pki::Pki;
-use crate::support::{Open, config, open_with, status, until};
+use crate::support::{Open, config, open_with, status};
 use bytes::Bytes;
 use consigner_net::ReloadableTls;
 use consigner_net::oauth::{JwtError, KeySet, OAuth, OAuthError, OAuthStatus, REFRESH_MAX, REFRESH_MIN, TokenVerifier};
@@ -99,11 +100,11 @@ impl Verifier {
     }
 
     async fn fails_with(&self, words: &str) {
-        until(words, || self.status().error.is_some_and(|error| error.contains(words))).await;
+        until(words, async || self.status().error.is_some_and(|error| error.contains(words))).await;
     }
 
     async fn is_ready(&self) {
-        until("the keys", || self.status().is_usable && self.status().error.is_none()).await;
+        until("the keys", async || self.status().is_usable && self.status().error.is_none()).await;
     }
 }
 
@@ -140,7 +141,7 @@ async fn keys_come_over_tls_from_a_server_of_the_configured_ca_only() {
         };
         let stop = CancellationToken::new();
         let running = tokio::spawn(verifier.clone().run(stop.clone()));
-        until("the failure", || verifier.status().error.is_some()).await;
+        until("the failure", async || verifier.status().error.is_some()).await;
         assert_eq!(verifier.verify(&signer.token(&claims(""))).await, Err(JwtError::NoKeys));
         stop.cancel();
         running.await.unwrap();
@@ -214,7 +215,7 @@ async fn keys_stay_in_use_while_the_server_is_away_or_talks_nonsense() {
     let thief = Signer::ed("thief");
     let elsewhere = Server::open("idp-elsewhere", None, Says::Set(set(&[&thief]))).await;
     let private = set(&[&thief]).replacen("\"kty\"", "\"d\":\"AA\",\"kty\"", 1);
-    let mut cases = tokio::task::JoinSet::new();
+    let mut cases = Vec::new();
     for (then, words) in [
         (Some(Says::Status(StatusCode::SERVICE_UNAVAILABLE)), "answered 503"),
         (Some(Says::Status(StatusCode::NO_CONTENT)), "answered 204"),
@@ -225,9 +226,9 @@ async fn keys_stay_in_use_while_the_server_is_away_or_talks_nonsense() {
         (Some(Says::Nothing), "no answer within 5s"),
         (None, "cannot connect"),
     ] {
-        cases.spawn(keeps_its_keys(then, words));
+        cases.push(keeps_its_keys(then, words));
     }
-    cases.join_all().await;
+    futures::future::join_all(cases).await;
     assert_eq!(elsewhere.asked(), 0, "redirects are not followed");
 }
 

@@ -1,15 +1,15 @@
 //! Pinned clients, identities from PKCS#12, versions and cipher suites.
 
-#![allow(clippy::print_stderr, reason = "what a test skips must be seen")]
-
 use crate::support;
+use consigner_testkit::need;
+use consigner_testkit::pki::Authority;
+use consigner_testkit::wait::until;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::{Arc, Mutex};
 
 use crate::support::crl::List;
 use crate::support::pki::{Identity, LONG, Pki};
-use crate::support::{config, echo, open, open_built, until, visit};
+use crate::support::{config, echo, open, open_built, visit};
 use bytes::Bytes;
 use consigner_net::tls::{
     ALPN_API, CipherSuites, ClientTrust, ListenerTls, ServerIdentity, TlsVersion, TlsVersions, client_config,
@@ -17,7 +17,7 @@ use consigner_net::tls::{
 use consigner_net::{ClientTls, HttpsClient, OnRefusal, ReloadableTls, TlsError};
 use http::Method;
 use rcgen::KeyUsagePurpose;
-use rcgen::{BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair};
+use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ProtocolVersion, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
@@ -83,7 +83,7 @@ async fn known_clients_need_no_ca_and_nobody_else_gets_in() {
             (None, "no client certificate"),
         ] {
             visit(server.addr, pki.raw_client(identity, &[only])).await.expect_err(reason);
-            until("the refusal", || !told.lock().unwrap().is_empty()).await;
+            until("the refusal", async || !told.lock().unwrap().is_empty()).await;
             let said = told.lock().unwrap().pop().unwrap();
             assert!(said.contains(reason), "{reason:?} is missing in {said}");
         }
@@ -118,20 +118,14 @@ async fn both_kinds_of_trust_and_a_revocation_that_outweighs_a_pin() {
     get().await.unwrap();
     std::fs::write(&known, "# nobody\n").unwrap();
     tls.reload().unwrap();
-    until("the connection to be cut", || server.counters.expelled.get() == 1).await;
+    until("the connection to be cut", async || server.counters.expelled.get() == 1).await;
     get().await.expect_err("no longer known");
 }
 
 /// A CA below this one, with its certificate.
 fn intermediate(of: &Pki, name: &str, change: impl FnOnce(&mut CertificateParams)) -> (Pki, CertificateDer<'static>) {
-    let (mut below, key) = (Pki::named(name), KeyPair::generate().unwrap());
-    let mut params = CertificateParams::default();
-    params.distinguished_name.push(DnType::CommonName, name);
-    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    change(&mut params);
-    let certificate = params.signed_by(&key, &of.ca).unwrap().der().clone();
-    below.ca = Issuer::new(params, key);
+    let below = Pki::of(Authority::new_with(name, Some(&of.ca), change));
+    let certificate = CertificateDer::from_pem_file(&below.ca_file).unwrap();
     (below, certificate)
 }
 
@@ -203,7 +197,7 @@ async fn a_revoked_pin_is_refused_whatever_chain_is_sent() {
     for (identity, Chains { sent }) in &cases {
         for (what, chain) in sent {
             visit(server.addr, with_chain(&pki, identity, chain)).await.expect_err(what);
-            until("the refusal", || !told.lock().unwrap().is_empty()).await;
+            until("the refusal", async || !told.lock().unwrap().is_empty()).await;
             let said = told.lock().unwrap().pop().unwrap();
             assert!(said.contains("Revoked"), "{what}: {said}");
         }
@@ -235,7 +229,7 @@ async fn a_reload_cuts_a_pin_that_was_revoked_whatever_chain_it_came_with() {
     assert_eq!(server.counters.open(), clients.len() as u64);
     pki.crl("crl.pem", &List::of(&[2]));
     tls.reload().unwrap();
-    until("all connections to be cut", || server.counters.expelled.get() == clients.len() as u64).await;
+    until("all connections to be cut", async || server.counters.expelled.get() == clients.len() as u64).await;
     for (client, (what, _)) in clients.iter().zip(&chains) {
         client.request(Method::GET, &server.url("/"), &[], Bytes::new(), LONG).await.expect_err(what);
     }
@@ -291,20 +285,10 @@ fn pkcs12(file: &Path, password_file: &Path) -> impl FnOnce(&mut ListenerTls) {
     move |tls| tls.identity = ServerIdentity::Pkcs12 { file, password_file }
 }
 
-/// Runs an installed tool; prints a note and returns `None` if it is missing or cannot do this.
-fn tool(program: &str, arguments: &[&str]) -> Option<()> {
-    let ran = Command::new(program).args(arguments).output();
-    match ran {
-        Ok(output) if output.status.success() => Some(()),
-        Ok(output) => {
-            eprintln!("SKIPPED: {program} {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
-            None
-        }
-        Err(error) => {
-            eprintln!("SKIPPED: {program}: {error}");
-            None
-        }
-    }
+/// Runs an installed program, which must succeed.
+fn tool(program: &str, arguments: &[&str]) {
+    let output = need::command(program).args(arguments).output().unwrap();
+    assert!(output.status.success(), "{program} {arguments:?}: {}", String::from_utf8_lossy(&output.stderr));
 }
 
 #[tokio::test]
@@ -320,15 +304,11 @@ async fn identities_that_openssl_and_java_packed_are_served() {
     let old = ["-certpbe", "PBE-SHA1-3DES", "-keypbe", "PBE-SHA1-3DES", "-macalg", "sha1", "-out", &legacy];
     let import = ["-importkeystore", "-noprompt", "-srcstoretype", "PKCS12", "-srcstorepass", "changeit"];
     let to_java = ["-srckeystore", &modern, "-destkeystore", &java, "-deststoretype", "PKCS12"];
-    let made = [
-        (openssl(&["-name", "server", "-out", &modern]), &modern),
-        (openssl(&old), &legacy),
-        (tool("keytool", &[&import[..], &to_java, &["-deststorepass", "changeit"]].concat()), &java),
-    ];
-    for (made, file) in made {
-        if made.is_none() {
-            continue;
-        }
+    openssl(&["-name", "server", "-out", &modern]);
+    openssl(&old);
+    tool("keytool", &[&import[..], &to_java, &["-deststorepass", "changeit"]].concat());
+
+    for file in [&modern, &legacy, &java] {
         let tls = load(&pki, pkcs12(file.as_ref(), &password)).unwrap();
         let server = open(config("pkcs12", Some(tls))).await;
         visit(server.addr, pki.raw_client(Some(&pki.issue("alice")), &[&TLS13])).await.unwrap();
@@ -391,7 +371,7 @@ fn a_pkcs12_password_is_the_first_line_as_typed_or_as_saved() {
         std::fs::write(&password, saved).unwrap();
         load(&pki, pkcs12(&file, &password)).is_ok()
     };
-    let Some(()) = pack("pass:change it") else { return };
+    pack("pass:change it");
     for saved in
         ["change it", "change it \r\n", "change it\r\nfor the signer\r\n"].into_iter().flat_map(support::encodings)
     {
@@ -399,7 +379,7 @@ fn a_pkcs12_password_is_the_first_line_as_typed_or_as_saved() {
     }
     assert!(!opens(b"\nchange it"));
     for (literal, end) in [("\u{feff}change it", "\r\n"), ("change it\r", "\n")] {
-        pack(&format!("pass:{literal}")).unwrap();
+        pack(&format!("pass:{literal}"));
         assert!(opens(format!("{literal}{end}").as_bytes()), "{literal:?}");
         assert!(!opens(b"change it\n"));
     }
@@ -443,7 +423,7 @@ fn a_weak_signature_and_a_weak_key_are_named() {
     let weak = ["rsa:1024", "-subj", "/CN=weak", "-keyout", &ca_key, "-out", &ca];
     let leaf = ["ed25519", "-subj", "/CN=old", "-keyout", &key, "-out", &cert, "-sha1", "-CA", &ca, "-CAkey", &ca_key];
     for arguments in [&weak[..], &leaf] {
-        let Some(()) = tool("openssl", &[&new[..], arguments].concat()) else { return };
+        tool("openssl", &[&new[..], arguments].concat());
     }
     let tls = load(&pki, |tls| tls.identity = ServerIdentity::Pem { cert: cert.into(), key: key.into() }).unwrap();
     let flaws = tls.certificate().flaws.join("\n");

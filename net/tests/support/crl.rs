@@ -2,10 +2,7 @@
 
 use std::path::PathBuf;
 
-use rcgen::{
-    CertificateRevocationListParams, CrlDistributionPoint, CrlIssuingDistributionPoint, KeyIdMethod, RevokedCertParams,
-    SerialNumber,
-};
+use rcgen::{CrlDistributionPoint, CrlIssuingDistributionPoint, SerialNumber};
 
 use super::pki::Pki;
 
@@ -40,25 +37,15 @@ impl List {
 impl Pki {
     /// A list of this CA, as PEM.
     pub fn crl_pem(&self, List { revoked, since, until, number, scope }: &List) -> String {
-        let begin = rcgen::date_time_ymd(2020, 1, 1);
-        let revoked_certs = revoked.iter().map(|serial| RevokedCertParams {
-            serial_number: SerialNumber::from(*serial),
-            revocation_time: begin,
-            reason_code: None,
-            invalidity_date: None,
-        });
-        let params = CertificateRevocationListParams {
-            this_update: rcgen::date_time_ymd(*since, 1, 1),
-            next_update: rcgen::date_time_ymd(*until, 1, 1),
-            crl_number: SerialNumber::from(*number),
-            issuing_distribution_point: scope.map(|uri| CrlIssuingDistributionPoint {
+        self.ca.revoked_with(revoked, |params| {
+            params.this_update = rcgen::date_time_ymd(*since, 1, 1);
+            params.next_update = rcgen::date_time_ymd(*until, 1, 1);
+            params.crl_number = SerialNumber::from(*number);
+            params.issuing_distribution_point = scope.map(|uri| CrlIssuingDistributionPoint {
                 distribution_point: CrlDistributionPoint { uris: vec![uri.to_owned()] },
                 scope: None,
-            }),
-            revoked_certs: revoked_certs.collect(),
-            key_identifier_method: KeyIdMethod::Sha256,
-        };
-        params.signed_by(&self.ca).unwrap().pem().unwrap()
+            });
+        })
     }
 
     pub fn crl(&self, name: &str, list: &List) -> PathBuf {

@@ -1,5 +1,6 @@
 //! HTTP/2 frame by frame, as no honest library sends them.
 
+use consigner_testkit::wait::PATIENCE;
 use std::io;
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,7 +105,7 @@ impl Hostile {
                 frames.push(frame);
             }
         };
-        timeout(super::PATIENCE, reading).await.expect("the listener should have closed the connection");
+        timeout(PATIENCE, reading).await.expect("the listener should have closed the connection");
         frames
     }
 

@@ -8,14 +8,12 @@ pub mod h2;
 pub mod jwt;
 pub mod logs;
 pub mod pki;
-#[path = "../../../raft/tests/support/ports.rs"]
-mod ports;
 
+use consigner_testkit::ports::reserve_port;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use consigner_net::{HttpListener, ListenerCounters, ListenerLimits, ListenerOptions, Peer, ReloadableTls};
@@ -29,9 +27,6 @@ use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
 use tokio_rustls::TlsConnector;
 use tokio_util::sync::CancellationToken;
-
-/// How long a test waits for anything before it fails.
-pub const PATIENCE: Duration = Duration::from_secs(60);
 
 /// A listener that serves in the background.
 pub struct Open {
@@ -65,7 +60,7 @@ pub fn config(name: &str, tls: Option<Arc<ReloadableTls>>) -> ListenerOptions {
 
 /// An address to which a listener can come back.
 pub fn lasting() -> SocketAddr {
-    SocketAddr::from(([127, 0, 0, 1], ports::free_port()))
+    SocketAddr::from(([127, 0, 0, 1], reserve_port()))
 }
 
 /// Opens a listener with a service of its own.
@@ -127,15 +122,6 @@ pub fn status(status: StatusCode) -> Response<Full<Bytes>> {
     let mut response = Response::new(Full::new(Bytes::new()));
     *response.status_mut() = status;
     response
-}
-
-/// Waits until `condition` holds.
-pub async fn until(what: &str, condition: impl Fn() -> bool) {
-    let end = Instant::now() + PATIENCE;
-    while !condition() {
-        assert!(Instant::now() < end, "waited {PATIENCE:?} for {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 /// One whole request over a connection of its own: what the server said, protocol version, kind of handshake.

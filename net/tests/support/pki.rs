@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use consigner_net::tls::{ALPN_API, ALPN_PEER, client_config};
 use consigner_net::{ClientTls, HttpsClient, PeerChannel, ReloadableTls, ServerTls};
-use rcgen::{
-    BasicConstraints, Certificate, CertificateParams, DnType, IsCa, Issuer, KeyPair, KeyUsagePurpose, SanType,
-};
+pub use consigner_testkit::pki::Identity;
+use consigner_testkit::pki::{Authority, Leaf, Subject};
+use rcgen::CertificateParams;
 use rustls::{ClientConfig, SupportedProtocolVersion};
 use rustls_pki_types::pem::PemObject as _;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
@@ -16,17 +16,10 @@ use tempfile::TempDir;
 
 pub struct Pki {
     pub dir: TempDir,
-    pub ca: Issuer<'static, KeyPair>,
+    pub ca: Authority,
     pub ca_file: PathBuf,
     /// What an identity brings beside its own certificate, PEM.
     chain: String,
-}
-
-/// Certificate and key file.
-#[derive(Clone)]
-pub struct Identity {
-    pub cert: PathBuf,
-    pub key: PathBuf,
 }
 
 impl Pki {
@@ -35,29 +28,20 @@ impl Pki {
     }
 
     pub fn named(name: &str) -> Self {
-        Self::certified(name, |params, key| params.self_signed(key))
+        Self::of(Authority::new(name))
     }
 
     /// A CA that this one certified.
     pub fn below(&self, name: &str) -> Self {
-        let mut below = Self::certified(name, |params, key| params.signed_by(key, &self.ca));
+        let mut below = Self::of(Authority::new_with(name, Some(&self.ca), |_| {}));
         below.chain = std::fs::read_to_string(&below.ca_file).unwrap();
         below
     }
 
-    fn certified(
-        name: &str,
-        certify: impl FnOnce(&CertificateParams, &KeyPair) -> Result<Certificate, rcgen::Error>,
-    ) -> Self {
+    pub fn of(ca: Authority) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-        let key = KeyPair::generate().unwrap();
-        let ca_file = dir.path().join("ca.pem");
-        std::fs::write(&ca_file, certify(&params, &key).unwrap().pem()).unwrap();
-        Self { dir, ca: Issuer::new(params, key), ca_file, chain: String::new() }
+        let ca_file = ca.write(dir.path(), "ca");
+        Self { dir, ca, ca_file, chain: String::new() }
     }
 
     pub fn issue(&self, name: &str) -> Identity {
@@ -65,36 +49,15 @@ impl Pki {
     }
 
     pub fn issue_with(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Identity {
-        let mut params = CertificateParams::new(vec!["localhost".to_owned(), "127.0.0.1".to_owned()]).unwrap();
-        params.distinguished_name = rcgen::DistinguishedName::new();
-        params.distinguished_name.push(DnType::CommonName, name);
-        let uri = format!("spiffe://test/{name}").try_into().unwrap();
-        params.subject_alt_names.push(SanType::URI(uri));
-        change(&mut params);
-        let key = KeyPair::generate().unwrap();
-        let identity = Identity {
-            cert: self.dir.path().join(format!("{name}.pem")),
-            key: self.dir.path().join(format!("{name}-key.pem")),
-        };
-        let own = params.signed_by(&key, &self.ca).unwrap().pem();
-        std::fs::write(&identity.cert, own + &self.chain).unwrap();
-        std::fs::write(&identity.key, key.serialize_pem()).unwrap();
-        identity
+        let subject = Subject::named(name).dns("localhost").dns("127.0.0.1").uri(&format!("spiffe://test/{name}"));
+        let mut leaf = self.ca.issue_with(&subject, change);
+        leaf.cert.push_str(&self.chain);
+        leaf.write(self.dir.path(), name)
     }
 
     /// Of no CA at all.
     pub fn self_signed(&self, name: &str, change: impl FnOnce(&mut CertificateParams)) -> Identity {
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, name);
-        change(&mut params);
-        let key = KeyPair::generate().unwrap();
-        let identity = Identity {
-            cert: self.dir.path().join(format!("{name}-self.pem")),
-            key: self.dir.path().join(format!("{name}-self-key.pem")),
-        };
-        std::fs::write(&identity.cert, params.self_signed(&key).unwrap().pem()).unwrap();
-        std::fs::write(&identity.key, key.serialize_pem()).unwrap();
-        identity
+        Leaf::self_signed(&Subject::named(name), change).write(self.dir.path(), &format!("{name}-self"))
     }
 
     /// With a serial number, by which it can be revoked.

@@ -10,6 +10,7 @@ use consigner_rules::state::Rebirth;
 use consigner_rules::{Command, CommandBatch, Network, Outcome, PublicKey, Root, SealedKey, State, codec};
 use consigner_storage::LogPosition;
 use consigner_storage::backup::{OldMember, Restored, encode};
+use consigner_testkit::seed;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
@@ -460,7 +461,7 @@ fn import(number: u8, slot: &Option<u64>, vote: &Option<(u64, u64)>) -> HistoryI
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(96))]
+    #![proptest_config(seed::cases(96))]
     /// S3: no watermark of the new cluster lies below that of any source, and none is invented.
     #[test]
     fn every_watermark_is_the_greatest_of_all_sources(

@@ -14,6 +14,8 @@ use consigner_rules::primitives::{ClusterId, RequestId};
 use consigner_rules::slashing::{AgreedDuty, Ruling};
 use consigner_rules::{Command, CommandBatch, PublicKey, RULES_VERSION, Root, SealedKey, State};
 use consigner_storage::{DataUse, data_use};
+use consigner_testkit::pki::Authority;
+use consigner_testkit::wait::until;
 use std::hash::{BuildHasher as _, BuildHasherDefault, DefaultHasher};
 use std::net::Ipv4Addr;
 use std::path::Path;
@@ -81,10 +83,7 @@ impl Plan {
     }
 
     async fn open(&self, dir: &Path) -> Cluster {
-        let ca = dir.join("ca.pem");
-        let mut authority = rcgen::CertificateParams::default();
-        authority.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        std::fs::write(&ca, authority.self_signed(&rcgen::KeyPair::generate().unwrap()).unwrap().pem()).unwrap();
+        let ca = Authority::new("peers").write(dir, "ca");
         let mode = OutboxMode::Embedded(self.retention());
         let options = ClusterOptions {
             node_id: 1,
@@ -117,14 +116,6 @@ fn noise<const N: usize>(seed: u64) -> [u8; N] {
     std::array::from_fn(|at| BuildHasherDefault::<DefaultHasher>::new().hash_one((seed, at)).to_le_bytes()[0])
 }
 
-async fn until(what: &str, is_so: impl Fn() -> bool) {
-    let deadline = Instant::now() + PATIENCE;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "{what} never came");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
-}
-
 /// Past the batcher, which would stamp the entries with today's time.
 async fn write(node: &Cluster, epoch: u64, commands: Vec<Command>) -> Vec<Outcome> {
     let mut outcomes = Vec::new();
@@ -144,7 +135,7 @@ async fn found(plan: &Plan, node: &Cluster) {
     let identity =
         ClusterIdentity { cluster_id: CLUSTER, network: "mainnet".to_owned(), genesis_validators_root: Root([1; 32]) };
     node.initialise([(1, plan.member())].into(), identity).await.unwrap();
-    until("the newest rules", || node.read(State::rules_version) == RULES_VERSION).await;
+    until("the newest rules", async || node.read(State::rules_version) == RULES_VERSION).await;
     let data_key = Command::AddDataKey(DataKey { id: DATA_KEY, sealer: "local".to_owned(), wrapped: vec![1; 60] });
     let import = |validator| {
         let public_key = PublicKey(noise(validator));
@@ -217,7 +208,7 @@ async fn crash(plan: &Plan, node: Cluster, dir: &Path) -> (Cluster, u64, Duratio
     let node = plan.open(dir).await;
     let took = begun.elapsed();
     let replayed = node.recovered(Recovered::entries_to_replay).unwrap();
-    until("a leader", || node.leadership() == Leadership::This && node.ready().is_ok()).await;
+    until("a leader", async || node.leadership() == Leadership::This && node.ready().is_ok()).await;
     assert_eq!(node.read(|state| state.histories().collect::<Vec<_>>()), histories);
     assert_eq!(node.outbox().unwrap().holes().unwrap(), []);
     (node, replayed, took)

@@ -3,11 +3,12 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 use crate::support;
-use crate::support::{DEADLINE, GENESIS, KEY, Lab, attestation, block, copy_dir, request, sign, try_sign, until};
+use crate::support::{DEADLINE, GENESIS, KEY, Lab, attestation, block, copy_dir, request, sign, try_sign};
 use consigner_raft::{AuthorizeError, Cluster, Leadership, Routing, Timing};
 use consigner_rules::message::SignPath;
 use consigner_rules::permit::UnslashableType;
 use consigner_rules::{Command, Outcome, PublicKey, Root, SigningType};
+use consigner_testkit::wait::until;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, Instant};
@@ -75,7 +76,7 @@ async fn without_a_quorum_nothing_slashable_is_signed() {
     }
     let result = try_sign(lab.cluster(leader), &attestation(2, 3, 1)).await;
     assert!(matches!(result, Err(AuthorizeError::Unavailable { .. })), "{result:?}");
-    until("the lease to run out", || lab.cluster(leader).ready().is_err()).await;
+    until("the lease to run out", async || lab.cluster(leader).ready().is_err()).await;
     let randao = request(SignPath::Local(UnslashableType::RandaoReveal), SigningType::RandaoReveal, 1);
     let result = try_sign(lab.cluster(leader), &randao).await;
     assert!(matches!(result, Err(AuthorizeError::Unavailable { .. })), "unslashable needs a lease: {result:?}");
@@ -109,7 +110,7 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
     for target in 1..=1_800 {
         assert!(sign(lab.cluster(leader), &attestation(0, target, 1)).await.is_ok());
     }
-    let covered = || lab.cluster(leader).status().snapshot_index.is_some_and(|index| index > 1_400);
+    let covered = async || lab.cluster(leader).status().snapshot_index.is_some_and(|index| index > 1_400);
     until("a snapshot of most of it", covered).await;
     lab.start(behind).await;
     lab.cluster(behind).barrier(DEADLINE).await.unwrap();
@@ -118,11 +119,11 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
         let status = lab.cluster(id).status();
         (status.applied_index, status.digest)
     };
-    until("one applied index and one digest", || standing(behind) == standing(leader)).await;
+    until("one applied index and one digest", async || standing(behind) == standing(leader)).await;
     assert!(refused(&sign(lab.cluster(behind), &attestation(0, 1_800, 2)).await));
     // The entries that the snapshot replaced left no rows there; the members supply them.
     assert_eq!(lab.cluster(leader).recorded_since().unwrap(), 0);
-    until("its rows", || lab.cluster(behind).recorded_since().unwrap() == 0).await;
+    until("its rows", async || lab.cluster(behind).recorded_since().unwrap() == 0).await;
     let rows = |id: u64| lab.cluster(id).recorded_after(0, 10_000).unwrap();
     assert!(rows(leader).len() >= 1_800);
     assert_eq!(rows(behind), rows(leader), "each once, in order");
@@ -244,7 +245,7 @@ async fn a_restarted_leader_leads_only_after_an_election() {
     }
     lab.start(leader).await;
     // Before its first report, Raft says term 0.
-    until("raft's first report", || lab.cluster(leader).status().term > 0).await;
+    until("raft's first report", async || lab.cluster(leader).status().term > 0).await;
     let began = Instant::now();
     while began.elapsed() < Duration::from_millis(1_500) {
         let status = lab.cluster(leader).status();

@@ -2,10 +2,13 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
 use crate::support;
-use crate::support::{DEADLINE, GENESIS, Lab, attestation, disk_at, sign, steady, try_sign, until};
+use crate::support::{DEADLINE, GENESIS, Lab, attestation, disk_at, sign, steady, try_sign};
 use consigner_raft::{AuthorizeError, Cluster, DiskLevel, DiskOptions, Leadership};
 use consigner_rules::command::{ClusterIdentity, Rejection};
 use consigner_rules::{Command, Outcome};
+use consigner_testkit::need;
+use consigner_testkit::process::command;
+use consigner_testkit::wait::until;
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -42,7 +45,7 @@ async fn a_restarted_follower_that_cannot_catch_up_costs_the_others_nothing() {
     tokio::time::sleep(Duration::from_secs(35)).await;
     attest(&leader, 2).await.unwrap();
     percent.store(50, Ordering::Relaxed);
-    until("it to be ready", || lab.cluster(slow).ready().is_ok()).await;
+    until("it to be ready", async || lab.cluster(slow).ready().is_ok()).await;
     attest(lab.cluster(slow), 3).await.unwrap();
 }
 
@@ -55,14 +58,14 @@ async fn a_leader_whose_disk_is_full_hands_over_and_comes_back() {
     attest(lab.cluster(full), 1).await.unwrap();
 
     disk.store(85, Ordering::Relaxed);
-    until("the early warning", || lab.cluster(full).disk().level == DiskLevel::Warned).await;
+    until("the early warning", async || lab.cluster(full).disk().level == DiskLevel::Warned).await;
     assert_eq!(lab.cluster(full).leadership(), Leadership::This, "a warning changes nothing");
     attest(lab.cluster(full), 2).await.unwrap();
 
     disk.store(95, Ordering::Relaxed);
     let others: Vec<u64> = lab.nodes.keys().copied().filter(|id| *id != full).collect();
     let led = || others.iter().find(|id| lab.cluster(**id).leadership() == Leadership::This);
-    until("another leader", || led().is_some()).await;
+    until("another leader", async || led().is_some()).await;
     let refused = try_sign(lab.cluster(full), &attestation(2, 3, 1)).await.unwrap_err();
     let AuthorizeError::Unavailable { reason } = &refused else { panic!("{refused:?}") };
     assert!(reason.contains("the disk of this node is 95 % full"), "{reason}");
@@ -76,13 +79,13 @@ async fn a_leader_whose_disk_is_full_hands_over_and_comes_back() {
         attest(lab.cluster(*other), 3 + *other).await.unwrap();
     }
     let reached = lab.cluster(others[0]).status().applied_index;
-    until("it follows all the same", || lab.cluster(full).status().applied_index >= reached).await;
+    until("it follows all the same", async || lab.cluster(full).status().applied_index >= reached).await;
 
     disk.store(93, Ordering::Relaxed);
-    until("another look", || lab.cluster(full).disk().used_percent == 93).await;
+    until("another look", async || lab.cluster(full).disk().used_percent == 93).await;
     assert!(lab.cluster(full).ready().is_err(), "not before there is some room to spare");
     disk.store(92, Ordering::Relaxed);
-    until("it is ready again", || lab.cluster(full).ready().is_ok()).await;
+    until("it is ready again", async || lab.cluster(full).ready().is_ok()).await;
     attest(lab.cluster(full), 9).await.unwrap();
 }
 
@@ -93,7 +96,7 @@ async fn a_stop_saves_no_state_to_a_full_disk_and_loses_none() {
     for (target, used, level) in [(1, 50, DiskLevel::Fine), (2, 96, DiskLevel::Stopped)] {
         attest(lab.cluster(1), target).await.unwrap();
         percent.store(used, Ordering::Relaxed);
-        until("the level", || lab.cluster(1).disk().level == level).await;
+        until("the level", async || lab.cluster(1).disk().level == level).await;
         lab.stop(1).await;
         assert_eq!(lab.data_dir(1).join("state/clean").exists(), level == DiskLevel::Fine, "{used} %");
         percent.store(50, Ordering::Relaxed);
@@ -119,44 +122,39 @@ async fn the_log_stays_within_its_bytes_and_nothing_unarchived_is_lost() {
     }
     let dir = lab.data_dir(1);
     let segments = || files(&dir.join("log"), "wal");
-    until("old segments are gone", || segments() <= 3).await;
+    until("old segments are gone", async || segments() <= 3).await;
     assert!(lab.cluster(1).status().snapshot_index.is_some(), "by bytes: far fewer entries than between snapshots");
-    until("old snapshots are gone", || (1..=2).contains(&files(&dir.join("snapshots"), "snapshot"))).await;
+    until("old snapshots are gone", async || (1..=2).contains(&files(&dir.join("snapshots"), "snapshot"))).await;
     // What is purged from the log still waits for the archive.
     let waiting = || lab.cluster(1).disk().outbox_rows;
-    until("the outbox is counted", || waiting() >= signed).await;
+    until("the outbox is counted", async || waiting() >= signed).await;
     let before = waiting();
-    until("parts are summed up", || (1..=3 * SEGMENT + SEGMENT / 2).contains(&lab.cluster(1).disk().log_bytes)).await;
+    until("parts are summed up", async || (1..=3 * SEGMENT + SEGMENT / 2).contains(&lab.cluster(1).disk().log_bytes))
+        .await;
     lab.stop(1).await;
     lab.start(1).await;
-    until("the outbox is counted again", || lab.cluster(1).disk().outbox_rows >= before).await;
+    until("the outbox is counted again", async || lab.cluster(1).disk().outbox_rows >= before).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_small_disk_fills_up_and_the_node_lives() {
     let mut lab = Lab::new(3, 10_000);
     lab.timing = steady();
-    let small = match SmallDisk::mount(&lab.data_dir(3)) {
-        Ok(small) => small,
-        Err(reason) => {
-            println!("SKIPPED: a file system that is really full: {reason}");
-            return;
-        }
-    };
+    let small = SmallDisk::mount(&lab.data_dir(3)).unwrap_or_else(|reason| need::missing("mounts", reason));
     lab.disks.insert(3, DiskOptions::default());
     lab.found().await;
-    until("node 3 follows", || lab.cluster(3).ready().is_ok()).await;
+    until("node 3 follows", async || lab.cluster(3).ready().is_ok()).await;
 
     small.leave_free(24 << 20);
-    until("it notices", || lab.cluster(3).disk().level == DiskLevel::Stopped).await;
-    until("another node leads", || (1..=2).any(|id| lab.cluster(id).leadership() == Leadership::This)).await;
+    until("it notices", async || lab.cluster(3).disk().level == DiskLevel::Stopped).await;
+    until("another node leads", async || (1..=2).any(|id| lab.cluster(id).leadership() == Leadership::This)).await;
     attest(lab.cluster(1), 1).await.unwrap();
     let reached = lab.cluster(1).status().applied_index;
-    until("it still follows", || lab.cluster(3).status().applied_index >= reached).await;
+    until("it still follows", async || lab.cluster(3).status().applied_index >= reached).await;
     assert!(try_sign(lab.cluster(3), &attestation(1, 2, 1)).await.is_err());
 
     small.leave_free(6 << 20);
-    until("it sees that nothing fits", || lab.cluster(3).disk().free_bytes < 12 << 20).await;
+    until("it sees that nothing fits", async || lab.cluster(3).disk().free_bytes < 12 << 20).await;
     let begun = lab.cluster(3).status().last_log_index;
     // More than a segment: it would have to make another one.
     for round in 0..10 {
@@ -167,9 +165,9 @@ async fn a_small_disk_fills_up_and_the_node_lives() {
     assert!(lab.cluster(3).status().last_log_index < lab.cluster(1).status().last_log_index, "{begun:?}");
 
     small.free();
-    until("it is ready again", || lab.cluster(3).ready().is_ok()).await;
+    until("it is ready again", async || lab.cluster(3).ready().is_ok()).await;
     let reached = lab.cluster(1).status().applied_index;
-    until("it caught up", || lab.cluster(3).status().applied_index >= reached).await;
+    until("it caught up", async || lab.cluster(3).status().applied_index >= reached).await;
     attest(lab.cluster(3), 30).await.unwrap();
     assert_eq!(*lab.nodes[&3].fatal.lock().unwrap(), Vec::<String>::new());
     lab.stop(3).await;
@@ -237,7 +235,7 @@ impl Drop for SmallDisk {
 }
 
 fn run(program: &str, arguments: &[&OsStr]) -> Result<(), String> {
-    let output = std::process::Command::new(program).args(arguments).stdin(Stdio::null()).output();
+    let output = command(program).args(arguments).stdin(Stdio::null()).output();
     let output = output.map_err(|error| format!("{program}: {error}"))?;
     let said = String::from_utf8_lossy(&output.stderr).trim().to_owned();
     if output.status.success() { Ok(()) } else { Err(format!("{program}: {said}")) }

@@ -1,8 +1,9 @@
 //! Leader transfer and failover; a leader without a quorum serves nothing.
 
-use crate::support::{DEADLINE, Lab, attestation, sign, try_sign, until};
+use crate::support::{DEADLINE, Lab, attestation, sign, try_sign};
 use consigner_raft::{AuthorizeError, Election, Leadership, Role, Timing, TransferError};
 use consigner_rules::Root;
+use consigner_testkit::wait::until;
 use std::time::Duration;
 
 /// Moves leadership to `to`. On a busy machine a successor may be late, and the third node be elected meanwhile: then it
@@ -134,7 +135,7 @@ async fn a_leader_without_a_quorum_is_not_ready_and_leads_on_when_it_is_back() {
     let mut lab = Lab::up(3, 1_000).await;
     let (leader, others) = cut_off_the_leader(&mut lab).await;
     let alone = lab.cluster(leader).clone();
-    until("the leader to notice that it is alone", || {
+    until("the leader to notice that it is alone", async || {
         alone.leadership() == Leadership::Unknown
             && alone.ready().is_err_and(|error| error.reason.contains("no quorum has answered"))
     })
@@ -142,7 +143,7 @@ async fn a_leader_without_a_quorum_is_not_ready_and_leads_on_when_it_is_back() {
     assert!(matches!(try_sign(&alone, &attestation(1, 3, 1)).await, Err(AuthorizeError::Unavailable { .. })));
     lab.start(others[0]).await;
     assert_eq!(sign(&alone, &attestation(1, 4, 1)).await, Ok(Root([1; 32])));
-    until("the leader, whoever it is, to have a quorum", || {
+    until("the leader, whoever it is, to have a quorum", async || {
         lab.nodes.values().all(|node| node.cluster.ready().is_ok())
     })
     .await;

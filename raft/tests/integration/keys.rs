@@ -2,7 +2,6 @@
 
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
-use crate::support;
 use crate::support::mirror::Held;
 use crate::support::{DEADLINE, KEY, Lab, attestation, block, import, request, sealed, sign};
 use consigner_raft::{AuthorizeError, Change, Release, Routing, Timing};
@@ -10,6 +9,7 @@ use consigner_rules::command::{DataKey, HistoryImport, ImportedBlock, KeyDeletio
 use consigner_rules::message::SignPath;
 use consigner_rules::permit::UnslashableType;
 use consigner_rules::{Command, Outcome, PublicKey, Root, SignRequest, SigningType};
+use consigner_testkit::wait::until;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -99,7 +99,7 @@ async fn what_left_before_a_deletion_is_exported_and_nothing_leaves_after_it() {
         });
     }
     let signed = || lab.cluster(1).read(|state| state.validator(&KEY).and_then(|known| known.history.attestation));
-    support::until("some signatures", || signed().is_some_and(|mark| mark.max_target > 100)).await;
+    until("some signatures", async || signed().is_some_and(|mark| mark.max_target > 100)).await;
     delete(&lab, 1, KEY).await;
     lab.cluster(1).settle_strictly(DEADLINE).await.unwrap();
     let exported = lab.cluster(1).read(|state| state.histories_of(&[KEY].into()).next()).unwrap();
@@ -231,8 +231,8 @@ async fn a_snapshot_installed_over_a_deletion_takes_the_key_away() {
     for target in 1..=1_800 {
         assert!(sign(lab.cluster(leader), &attestation(0, target, 1)).await.is_ok());
     }
-    let covered = || lab.cluster(leader).status().snapshot_index.is_some_and(|index| index > 1_400);
-    support::until("a snapshot of most of it", covered).await;
+    let covered = async || lab.cluster(leader).status().snapshot_index.is_some_and(|index| index > 1_400);
+    until("a snapshot of most of it", covered).await;
     lab.start(behind).await;
     lab.cluster(behind).barrier(DEADLINE).await.unwrap();
     let held = lab.mirror(behind).held();
@@ -328,7 +328,7 @@ async fn an_unknown_key_does_not_use_up_the_time_of_its_batch() {
         Ok(())
     };
     let quorum_returns = async {
-        support::until("the barrier to be given up", || admissions.load(Ordering::Relaxed) > requests.len()).await;
+        until("the barrier to be given up", async || admissions.load(Ordering::Relaxed) > requests.len()).await;
         for id in others {
             lab.start(id).await;
         }
@@ -347,7 +347,7 @@ async fn nothing_leaves_a_node_that_is_cut_off_once_its_lease_has_run_out() {
     for id in (1..=3).filter(|id| *id != alone) {
         lab.stop(id).await;
     }
-    support::until("the lease to run out", || lab.cluster(alone).ready().is_err()).await;
+    until("the lease to run out", async || lab.cluster(alone).ready().is_err()).await;
     assert!(lab.cluster(alone).read(|state| state.validator(&KEY).is_some()), "it still holds the key");
     let asked = lab.cluster(alone).may_release(&[&randao()], Duration::from_millis(50), &|_, _| Ok(())).await;
     assert!(asked.is_err(), "{asked:?}");

@@ -1,8 +1,9 @@
 //! Nodes far apart, and nodes that cannot be connected to: as long as a quorum can talk, every one of them signs.
 
-use crate::support::{DEADLINE, Lab, attestation, import, sign, until};
+use crate::support::{DEADLINE, Lab, attestation, import, sign};
 use consigner_raft::{Change, Timing};
 use consigner_rules::{PublicKey, Root};
+use consigner_testkit::wait::until;
 use std::time::Duration;
 
 async fn lab_with_roads() -> Lab {
@@ -34,7 +35,7 @@ async fn nodes_on_different_continents_sign_and_replace_their_leader() {
     lab.start(leader).await;
     all_sign(&lab, 20).await;
     let trips = || lab.cluster(leader).status().description.round_trips_us;
-    until("the round trips to be told", || trips().values().filter(|trip| **trip > 100_000).count() == 2).await;
+    until("the round trips to be told", async || trips().values().filter(|trip| **trip > 100_000).count() == 2).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -73,10 +74,11 @@ async fn a_member_too_far_to_serve_is_named_with_its_round_trip() {
     let lab = lab_with_roads().await;
     lab.road(3).delay(Duration::from_millis(350));
     let said = || lab.cluster(1).status().description;
-    until("a warning", || said().warnings.iter().any(|warning| warning.contains("round trip to node 3"))).await;
-    until("the distance, not a deadline that was missed", || said().round_trips_us.get(&3) >= Some(&700_000)).await;
+    until("a warning", async || said().warnings.iter().any(|warning| warning.contains("round trip to node 3"))).await;
+    until("the distance, not a deadline that was missed", async || said().round_trips_us.get(&3) >= Some(&700_000))
+        .await;
     lab.road(3).delay(Duration::ZERO);
-    until("the warnings to end", || said().warnings.is_empty()).await;
+    until("the warnings to end", async || said().warnings.is_empty()).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -103,5 +105,5 @@ async fn a_follower_catches_up_over_a_thin_link() {
         lab.road(id).throttle(110);
     }
     lab.start(follower).await;
-    until("the follower to catch up", || lab.cluster(follower).status().applied_index >= missed).await;
+    until("the follower to catch up", async || lab.cluster(follower).status().applied_index >= missed).await;
 }

@@ -1,11 +1,12 @@
 //! Membership changes while the cluster signs, over real sockets.
 
-use crate::support::{DEADLINE, Lab, attestation, sign, until};
+use crate::support::{DEADLINE, Lab, attestation, sign};
 use consigner_raft::{
     AddMember, AuthorizeError, Change, Cluster, MembershipChange, MembershipError, MembershipRefusal, join_token_hash,
 };
 use consigner_rules::Command;
 use consigner_rules::command::JoinToken;
+use consigner_testkit::wait::until;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -24,7 +25,7 @@ fn members(lab: &Lab, node: u64) -> (Vec<u64>, Vec<u64>) {
 }
 
 async fn equal_digests(lab: &Lab, nodes: &[u64]) {
-    until("one applied index and one digest", || {
+    until("one applied index and one digest", async || {
         let standings: Vec<_> = nodes.iter().map(|node| lab.cluster(*node).status()).collect();
         standings
             .iter()
@@ -76,7 +77,7 @@ async fn a_cluster_grows_to_five_and_shrinks_to_three_while_it_signs() {
     assert!(target > 0);
 
     let left: Vec<u64> = lab.nodes.keys().copied().collect();
-    until("node 3 to know who is left", || members(&lab, 3) == (left.clone(), vec![])).await;
+    until("node 3 to know who is left", async || members(&lab, 3) == (left.clone(), vec![])).await;
     for id in &left {
         assert_eq!(lab.nodes[id].fatal(), "", "node {id}");
         let double = sign(lab.cluster(*id), &attestation(0, target, 2)).await;
@@ -176,9 +177,9 @@ async fn a_learner_that_never_catches_up_goes_again_and_meanwhile_nothing_else_c
         async move { one.change(Change::Add(new)).await }
     });
     // As soon as it is identified, before two checks a second apart can find it caught up.
-    until("its admission", || one.read(|state| state.node_record(2).is_some())).await;
+    until("its admission", async || one.read(|state| state.node_record(2).is_some())).await;
     lab.deafen(2).await;
-    until("the learner", || members(&lab, 1).1 == [2]).await;
+    until("the learner", async || members(&lab, 1).1 == [2]).await;
     assert_eq!(one.change(Change::Remove { node: 2 }).await, Err(MembershipError::Busy));
     let ended = adding.await.unwrap();
     let Err(MembershipError::NotLevel { node: 2, committed, ref then, .. }) = ended else { panic!("{ended:?}") };
@@ -283,7 +284,7 @@ async fn a_node_joins_when_no_founder_is_left() {
 async fn a_dead_node_is_replaced_and_leadership_is_moved() {
     let mut lab = Lab::steady(3, 10_000).await;
     // They rise while every member is there; under the first rules there are no join tokens.
-    until("the rules", || lab.cluster(1).read(|state| state.rules_version()) >= 2).await;
+    until("the rules", async || lab.cluster(1).read(|state| state.rules_version()) >= 2).await;
     let dead = lab.follower().await;
     lab.stop(dead).await;
     let new = lab.newcomer(4, true).await;
@@ -293,7 +294,7 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
     let made = lab.cluster(follower).change(Change::Replace { old: dead, new }).await.unwrap();
     assert!(made.voters.contains(&4) && !made.voters.contains(&dead), "{made:?}");
     assert_eq!(made.voters.len(), 3, "never an even number: {made:?}");
-    let retired = || lab.cluster(4).read(|state| state.node_record(dead).is_some_and(|record| record.retired));
+    let retired = async || lab.cluster(4).read(|state| state.node_record(dead).is_some_and(|record| record.retired));
     until("the id is used up on every node", retired).await;
 
     let learner = lab.newcomer(5, false).await;
@@ -306,7 +307,7 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
     let from = lab.leader().await;
     let to = *lab.nodes.keys().find(|id| **id != from && **id != 5).unwrap();
     transferred(lab.cluster(4), Some(to), |leader| leader == to).await;
-    until("the new leader", || lab.cluster(4).status().leader == Some(to)).await;
+    until("the new leader", async || lab.cluster(4).status().leader == Some(to)).await;
     assert_eq!(lab.cluster(to).change(Change::Transfer { to: Some(to) }).await.unwrap().leader, to, "it leads already");
     transferred(lab.cluster(to), None, |leader| leader != to).await;
     let made = lab.cluster(4).change(Change::Promote { node: 5, catch_up: DEADLINE }).await.unwrap();
@@ -321,7 +322,7 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_machine_with_a_new_disk_takes_its_own_place_and_no_other() {
     let mut lab = Lab::steady(3, 10_000).await;
-    until("the rules", || lab.cluster(1).read(|state| state.rules_version()) >= 2).await;
+    until("the rules", async || lab.cluster(1).read(|state| state.rules_version()) >= 2).await;
     let lost = lab.follower().await;
     lab.stop(lost).await;
     let other = lab.follower().await;
@@ -350,7 +351,7 @@ async fn the_same_machine_with_a_new_disk_takes_its_own_place_and_no_other() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_away_follows_a_leader_that_joined_meanwhile() {
     let mut lab = Lab::steady(3, 10_000).await;
-    until("the rules", || lab.cluster(1).read(|state| state.rules_version()) >= 2).await;
+    until("the rules", async || lab.cluster(1).read(|state| state.rules_version()) >= 2).await;
     let away = lab.follower().await;
     lab.stop(away).await;
     let new = lab.newcomer(4, true).await;
@@ -360,7 +361,8 @@ async fn a_node_that_was_away_follows_a_leader_that_joined_meanwhile() {
     assert!(sign(lab.cluster(4), &attestation(0, 1, 1)).await.is_ok());
     // It knows of node 4 only what the others tell.
     lab.start(away).await;
-    until("it follows", || members(&lab, away).0 == [1, 2, 3, 4] && lab.cluster(away).status().leader == Some(4)).await;
+    until("it follows", async || members(&lab, away).0 == [1, 2, 3, 4] && lab.cluster(away).status().leader == Some(4))
+        .await;
     let nodes: Vec<u64> = lab.nodes.keys().copied().collect();
     equal_digests(&lab, &nodes).await;
 }
@@ -388,11 +390,11 @@ async fn a_node_that_was_away_finds_those_who_joined_meanwhile() {
     let new = lab.newcomer(4, true).await;
     lab.cluster(1).change(Change::Replace { old: 3, new }).await.unwrap();
     lab.stop(3).await;
-    until("an answer of node 4", || lab.cluster(4).ready().is_ok()).await;
+    until("an answer of node 4", async || lab.cluster(4).ready().is_ok()).await;
     lab.stop(1).await;
     lab.start(2).await;
     let why = || lab.cluster(2).rejoin_waits_for().unwrap_or_default();
-    until("the stranger to be named", || why().contains("certificate node4")).await;
+    until("the stranger to be named", async || why().contains("certificate node4")).await;
     assert!(
         why().contains("the members are node1, node2, node4") && why().contains("accept-restart --id 2"),
         "{}",
@@ -418,7 +420,7 @@ async fn members_get_other_addresses_and_names_one_by_one() {
         let moved = (format!("node{id}"), lab.move_to(id, &format!("node{id}")));
         lab.start(id).await;
         sign(lab.cluster(id), &attestation(0, id, 1)).await.unwrap();
-        until("its address in the log", || (1..=3).all(|node| addresses(&lab, node).contains(&moved))).await;
+        until("its address in the log", async || (1..=3).all(|node| addresses(&lab, node).contains(&moved))).await;
     }
     lab.stop(3).await;
     let address = lab.move_to(3, "renamed");
@@ -429,7 +431,7 @@ async fn members_get_other_addresses_and_names_one_by_one() {
     assert!(told_by_a_member.to_string().contains("has another name now"), "{told_by_a_member}");
     lab.cluster(leader).change(renamed).await.unwrap();
     sign(lab.cluster(3), &attestation(0, 10, 1)).await.unwrap();
-    until("the new name in the log", || addresses(&lab, 2)[2] == ("renamed".to_owned(), address.clone())).await;
+    until("the new name in the log", async || addresses(&lab, 2)[2] == ("renamed".to_owned(), address.clone())).await;
     let taken = lab.cluster(1).change(Change::Move { node: 2, peer_addr: address }).await;
     assert!(matches!(refusal(taken), MembershipRefusal::OtherIdentity { node: 2, .. }));
 }
@@ -451,7 +453,7 @@ async fn members_that_have_all_moved_find_each_other_once_one_is_told() {
     for id in [1, 2, 3] {
         sign(lab.cluster(id), &attestation(0, 1 + id, 1)).await.unwrap();
     }
-    until("the new addresses in the log", || {
+    until("the new addresses in the log", async || {
         addresses(&lab, 3).into_iter().map(|(_, address)| address).eq(moved.iter().map(|(_, address)| address.clone()))
     })
     .await;

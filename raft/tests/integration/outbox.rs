@@ -2,7 +2,7 @@
 //! repaired.
 
 use crate::support;
-use crate::support::{DEADLINE, GENESIS, Lab, attestation, sign, steady, until};
+use crate::support::{DEADLINE, GENESIS, Lab, attestation, sign, steady};
 use consigner_raft::{
     AdvanceError, Cluster, DiskOptions, Leadership, OutboxLevel, OutboxMode, OutboxOptions, Recorded, Retention,
     SpillLimits,
@@ -11,6 +11,7 @@ use consigner_rules::Command;
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::command::ClusterIdentity;
 use consigner_storage::DiskSpace;
+use consigner_testkit::wait::until;
 use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::path::Path;
@@ -38,7 +39,8 @@ async fn lab_with(nodes: u64, snapshot_every: u64, outbox: impl Fn(u64) -> Outbo
     lab.timing = steady();
     lab.outboxes = (1..=nodes).map(|id| (id, outbox(id))).collect();
     lab.found().await;
-    until("the rules", || lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3)).await;
+    until("the rules", async || lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3))
+        .await;
     lab
 }
 
@@ -91,7 +93,7 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
     assert!(all.len() >= 12);
     // Each keeper has had its turn with all of them before it.
     let kept = |id: u64| lab.cluster(id).outbox_status().rows >= all.len() as u64;
-    until("a turn of every keeper", || (1..=3).all(kept)).await;
+    until("a turn of every keeper", async || (1..=3).all(kept)).await;
     assert!((1..=3).all(|id| rows(lab.cluster(id), 0) == all), "nothing is archived yet");
 
     let half = &all[..all.len() / 2];
@@ -99,14 +101,14 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
     lab.cluster(2).advance_archive(0, mark).await.unwrap();
     let rest = &all[half.len()..];
     let purged = |id: u64| lab.cluster(id).outbox_status().oldest_index == Some(rest[0].index);
-    until("those that are archived leave", || (1..=2).all(purged)).await;
+    until("those that are archived leave", async || (1..=2).all(purged)).await;
     for id in 1..=2 {
         assert_eq!(rows(lab.cluster(id), 0), rest, "and no others, node {id}");
         assert_eq!(lab.cluster(id).recorded_range(0).unwrap(), Some((mark.index, u64::MAX)));
         assert_eq!(rows(lab.cluster(id), mark.index), rest);
         assert_eq!(lab.cluster(id).recorded_since().unwrap(), mark.index);
         assert_eq!(lab.cluster(id).archive_cursor(), Some(mark));
-        until("the count of it", || lab.cluster(id).status().outbox_rows == rest.len() as u64).await;
+        until("the count of it", async || lab.cluster(id).status().outbox_rows == rest.len() as u64).await;
     }
     lab.cluster(3).barrier(DEADLINE).await.unwrap();
     assert_eq!(lab.cluster(3).archive_cursor(), Some(mark));
@@ -121,7 +123,7 @@ async fn nothing_leaves_an_outbox_before_the_mark_confirms_it() {
     let ahead = lab.cluster(1).advance_archive(mark.index, beyond).await.unwrap_err();
     assert!(matches!(ahead, AdvanceError::NotApplied { .. }), "{ahead}");
     lab.cluster(1).advance_archive(mark.index, later).await.unwrap();
-    until("all are archived", || (1..=2).all(|id| lab.cluster(id).outbox_status().rows == 0)).await;
+    until("all are archived", async || (1..=2).all(|id| lab.cluster(id).outbox_status().rows == 0)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -134,7 +136,8 @@ async fn a_node_that_came_back_by_snapshot_gets_its_rows_from_the_members() {
     lab.disks = (1..=3).map(|id| (id, disk.clone())).collect();
     lab.outboxes = (1..=3).map(|id| (id, archived())).collect();
     lab.found().await;
-    until("the rules", || lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3)).await;
+    until("the rules", async || lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3))
+        .await;
     attest(lab.cluster(1), 1..=5).await;
     let archived = rows(lab.cluster(1), 0);
     let mark = mark_over(lab.cluster(1), &archived);
@@ -164,15 +167,17 @@ async fn a_node_that_came_back_by_snapshot_gets_its_rows_from_the_members() {
     lab.start(behind).await;
     lab.cluster(behind).barrier(DEADLINE).await.unwrap();
     // Raft's metrics follow a moment after the state.
-    let by_snapshot = || lab.cluster(behind).status().snapshot_index.is_some_and(|index| index > left);
+    let by_snapshot = async || lab.cluster(behind).status().snapshot_index.is_some_and(|index| index > left);
     until("it came by snapshot", by_snapshot).await;
-    until("its hole is filled", || lab.cluster(behind).recorded_since().unwrap() <= mark.index).await;
+    until("its hole is filled", async || lab.cluster(behind).recorded_since().unwrap() <= mark.index).await;
     let there = rows(lab.cluster(others[0]), mark.index);
     assert!(there.len() >= 11);
     assert_eq!(rows(lab.cluster(behind), mark.index), there, "nothing is missing, and nothing is there twice");
     let healed = || lab.cluster(behind).outbox_status();
-    until("it says so", || healed().holes.iter().all(|(_, upto)| *upto <= mark.index) && healed().healing.is_none())
-        .await;
+    until("it says so", async || {
+        healed().holes.iter().all(|(_, upto)| *upto <= mark.index) && healed().healing.is_none()
+    })
+    .await;
     assert_eq!(lab.nodes[&behind].fatal(), "");
 }
 
@@ -185,7 +190,8 @@ async fn a_full_outbox_stops_no_signature_and_the_moved_mark_empties_it() {
     lab.disks = (1..=3).map(|id| (id, disk_of_size(disk_of(id)))).collect();
     lab.outboxes = (1..=3).map(|id| (id, archived())).collect();
     lab.found().await;
-    until("the rules", || lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3)).await;
+    until("the rules", async || lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3))
+        .await;
     attest(lab.cluster(1), 1..=2).await;
     let first = mark_over(lab.cluster(1), &rows(lab.cluster(1), 0));
     lab.cluster(1).advance_archive(0, first).await.unwrap();
@@ -195,10 +201,10 @@ async fn a_full_outbox_stops_no_signature_and_the_moved_mark_empties_it() {
     // A disk of which a fifth is less than these rows take.
     disks.iter().for_each(|disk| disk.store(1_000, Ordering::Relaxed));
     let all_are = |level| lab.nodes.values().all(|node| node.cluster.outbox_status().level == level);
-    until("all are full", || all_are(OutboxLevel::Full)).await;
+    until("all are full", async || all_are(OutboxLevel::Full)).await;
     for (id, target) in lab.nodes.keys().zip(11..) {
         attest(lab.cluster(*id), target..=target).await;
-        until("it is ready", || lab.cluster(*id).ready().is_ok()).await;
+        until("it is ready", async || lab.cluster(*id).ready().is_ok()).await;
     }
     all_level(&lab).await;
     assert!(all_are(OutboxLevel::Full));
@@ -209,29 +215,29 @@ async fn a_full_outbox_stops_no_signature_and_the_moved_mark_empties_it() {
         }
     }
     lab.cluster(1).advance_archive(first.index, mark).await.unwrap();
-    until("all have room again", || all_are(OutboxLevel::Fine)).await;
+    until("all have room again", async || all_are(OutboxLevel::Fine)).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restarted_node_keeps_its_rows_and_segments() {
     let mut lab = lab_with(1, 10, |_| spilling(OutboxMode::Archived)).await;
     attest(lab.cluster(1), 1..=40).await;
-    let spilled = || lab.cluster(1).outbox_status().segments > 0;
+    let spilled = async || lab.cluster(1).outbox_status().segments > 0;
     until("a segment", spilled).await;
     attest(lab.cluster(1), 41..=45).await;
     let before = rows(lab.cluster(1), 0);
     assert!(before.len() >= 45);
     lab.stop(1).await;
     lab.start(1).await;
-    until("it leads", || lab.cluster(1).leadership() == Leadership::This).await;
+    until("it leads", async || lab.cluster(1).leadership() == Leadership::This).await;
     attest(lab.cluster(1), 46..=46).await;
     let after = rows(lab.cluster(1), 0);
     assert_eq!(after[..before.len()], before, "each once, in order, from segments and store");
     assert_eq!((after.len(), lab.cluster(1).recorded_since().unwrap()), (before.len() + 1, 0));
-    until("both parts are counted", || lab.cluster(1).status().outbox_rows == after.len() as u64).await;
+    until("both parts are counted", async || lab.cluster(1).status().outbox_rows == after.len() as u64).await;
     let mark = mark_over(lab.cluster(1), &after);
     lab.cluster(1).advance_archive(0, mark).await.unwrap();
-    until("rows and segments leave", || {
+    until("rows and segments leave", async || {
         let status = lab.cluster(1).outbox_status();
         (status.rows, status.segments, status.kept_rows) == (0, 0, 0)
     })
@@ -247,7 +253,7 @@ async fn where_the_rows_are_the_archive_retention_alone_removes_them() {
     })
     .await;
     attest(lab.cluster(1), 1..=40).await;
-    until("old rows leave", || lab.cluster(2).outbox_status().since > 0).await;
+    until("old rows leave", async || lab.cluster(2).outbox_status().since > 0).await;
     let kept = |id: u64, after| rows(lab.cluster(id), after);
     lab.cluster(2).barrier(DEADLINE).await.unwrap();
     attest(lab.cluster(1), 41..=45).await;

@@ -1,12 +1,13 @@
 //! The policy on three nodes: a client that lost a right gets nothing from any of them, even for requests in flight.
 
 use crate::support::rights::Told;
-use crate::support::{DEADLINE, KEY, Lab, attestation, block, request, until};
+use crate::support::{DEADLINE, KEY, Lab, attestation, block, request};
 use consigner_raft::{Admit, AuthorizeError, Cluster, Release, Routing};
 use consigner_rules::message::SignPath;
 use consigner_rules::permit::UnslashableType;
 use consigner_rules::policy::{Caller, CertificateNames};
 use consigner_rules::{Change, Command, Outcome, Policy, Root, SignRequest, SigningType, State, TokenRecord};
+use consigner_testkit::wait::until;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -119,7 +120,7 @@ async fn an_intent_on_its_way_when_its_client_is_revoked_is_not_signed() {
             }
         });
     }
-    until("some signatures", || targets.load(Ordering::Relaxed) > 100).await;
+    until("some signatures", async || targets.load(Ordering::Relaxed) > 100).await;
     let version = set(lab.cluster(lab.follower().await), &policy(TWO)).await;
     lab.cluster(1).settle_strictly(DEADLINE).await.unwrap();
     let signed = clients.join_all().await.into_iter().max().unwrap();
@@ -190,7 +191,7 @@ async fn a_node_that_is_cut_off_neither_admits_nor_denies() {
     for id in (1..=3).filter(|id| *id != alone) {
         lab.stop(id).await;
     }
-    until("the lease to run out", || lab.cluster(alone).ready().is_err()).await;
+    until("the lease to run out", async || lab.cluster(alone).ready().is_err()).await;
     for name in ["one", "two"] {
         let admit: Admit<'_> = &|state, request| admits(state, name, request);
         for request in [randao(), block(5, 1)] {

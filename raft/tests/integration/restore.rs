@@ -1,6 +1,6 @@
 //! Backups of a running cluster, and restoring a lost one.
 
-use crate::support::{DEADLINE, GENESIS, KEY, Lab, attestation, block, disk_at, sealed, sign, try_sign, until};
+use crate::support::{DEADLINE, GENESIS, KEY, Lab, attestation, block, disk_at, sealed, sign, try_sign};
 use consigner_net::tls::{ALPN_PEER, client_config};
 use consigner_net::{ClientTls, HttpListener, ListenerLimits, ListenerOptions, ReloadableTls, ServerTls};
 use consigner_raft::restore::{NewNode, Source, combine, write};
@@ -12,6 +12,7 @@ use consigner_rules::primitives::ClusterId;
 use consigner_rules::state::Rebirth;
 use consigner_rules::{Command, Outcome};
 use consigner_storage::backup::Restored;
+use consigner_testkit::wait::until;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
@@ -105,7 +106,7 @@ async fn a_lost_cluster_comes_back_and_signs_only_above_its_floor() {
     let node = NewNode { node_id: 1, cluster_id: NEW, member, data_dir };
     write(&node, &combined.state.reborn(rebirth()), &combined.restored).unwrap();
     let cluster = open(&lab, &node).await;
-    until("leadership of the new cluster", || cluster.leadership() == Leadership::This).await;
+    until("leadership of the new cluster", async || cluster.leadership() == Leadership::This).await;
     // A new cluster id: there are no earlier entries, so none is missing, and there is no older cursor.
     assert_eq!((cluster.cluster_id(), cluster.archive_cursor(), cluster.recorded_since().unwrap()), (NEW, None, 0));
     signs_only_above_a_floor(&cluster).await;
@@ -113,7 +114,7 @@ async fn a_lost_cluster_comes_back_and_signs_only_above_its_floor() {
     cluster.shutdown(Duration::from_secs(5)).await;
     drop(cluster);
     let cluster = open(&lab, &node).await;
-    until("leadership again", || cluster.leadership() == Leadership::This).await;
+    until("leadership again", async || cluster.leadership() == Leadership::This).await;
     assert!(matches!(sign(&cluster, &attestation(50, 51, 2)).await, Err(AuthorizeError::Refused { .. })));
     sign(&cluster, &attestation(51, 52, 1)).await.unwrap();
     cluster.shutdown(Duration::from_secs(5)).await;
@@ -200,7 +201,7 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
     write(&node, &combined.state.reborn(rebirth()), &restored).unwrap();
     let (cluster, service) = open_with_service(&lab, &node).await;
     serve(&lab, service, &addresses[1]).await;
-    until("leadership of the new cluster", || cluster.leadership() == Leadership::This).await;
+    until("leadership of the new cluster", async || cluster.leadership() == Leadership::This).await;
     let refused = cluster.may_resume(now_ms()).await.unwrap_err();
     let said = refused.to_string();
     assert!(said.starts_with("the old cluster still runs") && said.contains("stop it"), "{said}");

@@ -1,9 +1,11 @@
 //! Disks that were wiped, rolled back or copied, over real sockets: a node that starts with one takes no part (S5).
 
 use crate::support;
-use crate::support::{CLUSTER, DEADLINE, Lab, Node, attestation, copy_dir, sign, try_sign, until};
+use crate::support::{CLUSTER, DEADLINE, Lab, Node, attestation, copy_dir, sign, try_sign};
 use consigner_raft::{AcceptRestartError, AuthorizeError, Change, Leadership, Role};
 use consigner_storage::{DataDir, NodeIdentity, RealDisk};
+use consigner_testkit::wait::Deadline;
+use consigner_testkit::wait::until;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,7 +32,7 @@ fn put_back(lab: &Lab, id: u64, image: &Path) {
 
 /// The node stops and says how to go on; the others do not notice, and do not count it.
 async fn is_expelled(lab: &Lab, id: u64, says: &str) {
-    until("the node to be told", || !lab.nodes[&id].fatal().is_empty()).await;
+    until("the node to be told", async || !lab.nodes[&id].fatal().is_empty()).await;
     let fatal = lab.nodes[&id].fatal();
     assert!(fatal.contains(says), "{fatal:?} does not say {says:?}");
     assert!(fatal.contains(&format!("consigner cluster replace --id {id}")), "{fatal}");
@@ -52,10 +54,9 @@ async fn makes_no_quorum(lab: &mut Lab, id: u64, target: u64) {
 }
 
 async fn is_open(lab: &Lab, id: u64) {
-    let began = std::time::Instant::now();
+    let deadline = Deadline::default();
     while let Some(why) = lab.cluster(id).rejoin_waits_for() {
-        assert!(began.elapsed() < DEADLINE, "not let in: {why}");
-        tokio::time::sleep(std::time::Duration::from_millis(5)).await;
+        deadline.pause(format!("not let in: {why}")).await;
     }
 }
 
@@ -89,7 +90,7 @@ async fn a_followers_disk_that_went_back_within_one_start_is_noticed_and_the_lea
     let older = image(&lab, behind, "older");
     sign_targets(&lab, leader, 6..=25).await;
     let index = lab.cluster(leader).status().commit_index;
-    until("the follower to have it all", || lab.cluster(behind).status().last_log_index >= index).await;
+    until("the follower to have it all", async || lab.cluster(behind).status().last_log_index >= index).await;
     lab.stop(behind).await;
     put_back(&lab, behind, &older);
     lab.start(behind).await;
@@ -137,7 +138,7 @@ async fn a_leaders_disk_that_went_back_is_noticed() {
     let older = image(&lab, leader, "older");
     sign_targets(&lab, leader, 6..=15).await;
     let noted = lab.cluster(leader).status().commit_index.unwrap();
-    until("the position to be noted", || {
+    until("the position to be noted", async || {
         lab.nodes.values().all(|node| {
             node.cluster.read(|state| state.position_of(leader).is_some_and(|position| position.index >= noted))
         })
@@ -162,7 +163,7 @@ async fn when_all_start_at_once_what_was_noted_tells_the_disk_that_went_back() {
     let older = image(&lab, behind, "older");
     sign_targets(&lab, leader, 4..=12).await;
     let noted = lab.cluster(leader).status().commit_index.unwrap();
-    until("the position to be noted", || {
+    until("the position to be noted", async || {
         lab.nodes.values().all(|node| {
             node.cluster.read(|state| state.position_of(behind).is_some_and(|position| position.index >= noted))
         })
@@ -187,14 +188,14 @@ async fn a_copy_waits_while_the_original_runs_and_is_too_old_when_it_ended() {
     sign_targets(&lab, leader, 1..=3).await;
     let copy = lab.start_elsewhere(copied, image(&lab, copied, "copy")).await;
     // Whatever the original has taken meanwhile makes the copy too old.
-    until("the copy to be held back", || says(&copy, "serves at") || copy.fatal().contains("went back")).await;
+    until("the copy to be held back", async || says(&copy, "serves at") || copy.fatal().contains("went back")).await;
     sign_targets(&lab, leader, 4..=8).await;
     let index = lab.cluster(leader).status().commit_index;
-    until("the original to have it all", || lab.cluster(copied).status().last_log_index >= index).await;
+    until("the original to have it all", async || lab.cluster(copied).status().last_log_index >= index).await;
     assert_eq!(lab.nodes[&copied].fatal(), "", "the original is not disturbed");
     assert!(copy.cluster.ready().is_err());
     lab.stop(copied).await;
-    until("the copy to be told", || copy.fatal().contains("went back")).await;
+    until("the copy to be told", async || copy.fatal().contains("went back")).await;
     sign_targets(&lab, leader, 9..=10).await;
     lab.start(copied).await;
     is_open(&lab, copied).await;
@@ -210,9 +211,9 @@ async fn a_copy_waits_for_an_original_that_is_far_away() {
     let copied = lab.follower().await;
     lab.road(copied).delay(Duration::from_millis(145));
     let knows = |node: &Node| node.cluster.status().description.round_trips_us.get(&copied) >= Some(&290_000);
-    until("the distance to be known", || lab.nodes.values().filter(|node| knows(node)).count() == 2).await;
+    until("the distance to be known", async || lab.nodes.values().filter(|node| knows(node)).count() == 2).await;
     let copy = lab.start_elsewhere(copied, image(&lab, copied, "copy")).await;
-    until("the copy to be held back", || says(&copy, "serves at") || copy.fatal().contains("went back")).await;
+    until("the copy to be held back", async || says(&copy, "serves at") || copy.fatal().contains("went back")).await;
     assert_eq!(lab.nodes[&copied].fatal(), "", "the original is not disturbed");
     copy.stop().await;
 }
@@ -229,9 +230,9 @@ async fn of_two_machines_with_one_image_the_second_is_refused() {
     let copy = image(&lab, copied, "copy");
     lab.start(copied).await;
     is_open(&lab, copied).await;
-    until("both to know it", || lab.cluster(copied).ready().is_ok()).await;
+    until("both to know it", async || lab.cluster(copied).ready().is_ok()).await;
     let second = lab.start_elsewhere(copied, copy).await;
-    until("the second to be told", || !second.fatal().is_empty()).await;
+    until("the second to be told", async || !second.fatal().is_empty()).await;
     assert!(second.fatal().contains("copies of one disk"), "{}", second.fatal());
     assert!(second.cluster.rejoin_waits_for().is_some());
     assert_eq!(lab.nodes[&copied].fatal(), "");
@@ -249,7 +250,7 @@ async fn of_two_machines_with_one_image_started_together_not_both_take_part() {
     let first = first.unwrap();
     let is_decided =
         |node: &Node| node.cluster.rejoin_waits_for().is_none() || !node.fatal().is_empty() || says(node, "serves at");
-    until("both to be decided", || is_decided(&first) && is_decided(&second)).await;
+    until("both to be decided", async || is_decided(&first) && is_decided(&second)).await;
     let open = [&first, &second].iter().filter(|node| node.cluster.rejoin_waits_for().is_none()).count();
     assert!(open <= 1, "both: {:?} {:?}", first.fatal(), second.fatal());
     sign_targets(&lab, leader, 1..=3).await;
@@ -271,14 +272,14 @@ async fn a_process_that_slept_while_its_successor_started_stops() {
     let (leader, slept) = (lab.leader().await, lab.follower().await);
     sign_targets(&lab, leader, 1..=3).await;
     let index = lab.cluster(leader).status().commit_index;
-    until("it to have it all", || lab.cluster(slept).status().last_log_index >= index).await;
+    until("it to have it all", async || lab.cluster(slept).status().last_log_index >= index).await;
     // Nobody reaches it any more, and its disk goes on elsewhere: a machine that was given up, and lives.
     lab.deafen(slept).await;
     let copy = image(&lab, slept, "copy");
     let old = lab.nodes.remove(&slept).unwrap();
     let successor = lab.start_elsewhere(slept, copy).await;
-    until("the successor to be let in", || successor.cluster.rejoin_waits_for().is_none()).await;
-    until("the old process to be told", || !old.fatal().is_empty()).await;
+    until("the successor to be let in", async || successor.cluster.rejoin_waits_for().is_none()).await;
+    until("the old process to be told", async || !old.fatal().is_empty()).await;
     assert!(old.fatal().contains("comes after start"), "{}", old.fatal());
     assert!(old.cluster.rejoin_waits_for().is_some() && old.cluster.ready().is_err());
     sign_targets(&lab, leader, 4..=6).await;
@@ -310,7 +311,7 @@ async fn alone_a_node_waits_until_somebody_vouches_or_the_operator_does() {
         lab.stop(id).await;
     }
     lab.start(1).await;
-    until("a round of asking", || says(&lab.nodes[&1], "no answer from node 2")).await;
+    until("a round of asking", async || says(&lab.nodes[&1], "no answer from node 2")).await;
     let reason = lab.cluster(1).ready().unwrap_err().reason;
     assert!(reason.contains("vouch for its disk") && reason.contains("no answer from node 2"), "{reason}");
     assert_eq!(lab.cluster(1).accept_restart(), Ok((BTreeSet::from([2, 3]), None)));
@@ -354,7 +355,7 @@ async fn a_floor_of_the_past_that_a_node_brings_back_costs_no_duty() {
     drop(dir);
     lab.start(back).await;
     is_open(&lab, back).await;
-    until("the floor to be forgotten", || !lab.data_dir(back).join("floor-due").exists()).await;
+    until("the floor to be forgotten", async || !lab.data_dir(back).join("floor-due").exists()).await;
     sign_targets(&lab, leader, 3..=4).await;
 }
 
@@ -428,11 +429,11 @@ async fn a_learners_disk_that_went_back_is_noticed_and_the_leader_lives() {
     sign_targets(&lab, 1, 1..=3).await;
     // A disk without a membership is a fresh one, and has nobody to ask.
     let index = lab.cluster(1).status().commit_index;
-    until("the learner to have the first", || lab.cluster(2).status().last_log_index >= index).await;
+    until("the learner to have the first", async || lab.cluster(2).status().last_log_index >= index).await;
     let older = image(&lab, 2, "older");
     sign_targets(&lab, 1, 4..=9).await;
     let index = lab.cluster(1).status().commit_index;
-    until("the learner to have it all", || lab.cluster(2).status().last_log_index >= index).await;
+    until("the learner to have it all", async || lab.cluster(2).status().last_log_index >= index).await;
     lab.stop(2).await;
     put_back(&lab, 2, &older);
     lab.start(2).await;
@@ -449,7 +450,7 @@ async fn a_member_that_was_replaced_comes_back_and_is_refused() {
     lab.stop(replaced).await;
     lab.cluster(leader).change(Change::Replace { old: replaced, new }).await.unwrap();
     lab.start(replaced).await;
-    until("it to be told", || says(&lab.nodes[&replaced], "is not a member of this cluster")).await;
+    until("it to be told", async || says(&lab.nodes[&replaced], "is not a member of this cluster")).await;
     assert!(lab.cluster(replaced).ready().is_err());
     sign_targets(&lab, leader, 4..=6).await;
     assert!(lab.nodes.iter().all(|(id, node)| *id == replaced || node.fatal().is_empty()));

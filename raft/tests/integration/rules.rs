@@ -1,10 +1,11 @@
 //! Rules are raised once every member knows them; until then no command that needs them enters the log.
 
-use crate::support::{DEADLINE, Lab, attestation, sign, until};
+use crate::support::{DEADLINE, Lab, attestation, sign};
 use consigner_raft::{AuthorizeError, ProposeError};
 use consigner_rules::command::{JoinToken, Rejection};
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{Change, Command, Outcome, RULES_VERSION};
+use consigner_testkit::wait::until;
 use std::time::{Duration, Instant};
 
 fn join_token(node: u64) -> Command {
@@ -30,10 +31,11 @@ async fn a_new_cluster_moves_to_the_newest_rules_by_itself() {
         }
     };
     assert_eq!(outcomes, [Outcome::JoinTokenHeld]);
-    until("the same rules on all nodes", || (1..=3).all(|id| rules_of(&lab, id) == RULES_VERSION)).await;
+    until("the same rules on all nodes", async || (1..=3).all(|id| rules_of(&lab, id) == RULES_VERSION)).await;
     // The leader named the instance at once.
     let instance = |id: u64| lab.cluster(id).read(consigner_rules::State::instance);
-    until("one instance on all nodes", || instance(1).is_some() && (2..=3).all(|id| instance(id) == instance(1))).await;
+    until("one instance on all nodes", async || instance(1).is_some() && (2..=3).all(|id| instance(id) == instance(1)))
+        .await;
     let status = lab.cluster(1).status();
     assert_eq!((status.rules, status.rules_max), (RULES_VERSION, RULES_VERSION));
     // A member that does not answer within a second counts as lacking them.
@@ -62,7 +64,7 @@ fn recorded(lab: &Lab, id: u64, upto: u64) -> Vec<Change> {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_record_says_which_node_was_asked_and_is_the_same_on_all() {
     let lab = Lab::up(3, 1_000).await;
-    until("the same rules on all nodes", || (1..=3).all(|id| rules_of(&lab, id) == RULES_VERSION)).await;
+    until("the same rules on all nodes", async || (1..=3).all(|id| rules_of(&lab, id) == RULES_VERSION)).await;
     for id in 1..=3_u64 {
         sign(lab.cluster(id), &attestation(0, id, 1)).await.unwrap();
         // Another vote for the same target is refused.
@@ -70,7 +72,7 @@ async fn a_record_says_which_node_was_asked_and_is_the_same_on_all() {
     }
     // Whoever leads has applied what it answered.
     let last = (1..=3).map(|id| lab.cluster(id).applied_index()).max().unwrap();
-    until("all nodes have it", || (1..=3).all(|id| lab.cluster(id).applied_index() >= last)).await;
+    until("all nodes have it", async || (1..=3).all(|id| lab.cluster(id).applied_index() >= last)).await;
     let changes = recorded(&lab, 1, last);
     let mut found = Vec::new();
     for change in &changes {

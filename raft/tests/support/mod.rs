@@ -3,7 +3,6 @@
 #![allow(dead_code, reason = "every test binary uses its own part of this module")]
 
 pub mod mirror;
-mod ports;
 pub mod rights;
 mod road;
 
@@ -19,9 +18,10 @@ use consigner_rules::primitives::ClusterId;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{Command, Outcome, Particulars, PublicKey, Root, SealedKey, SignRequest, SigningType};
 use consigner_storage::DiskSpace;
+use consigner_testkit::pki::{Authority, Subject};
+use consigner_testkit::ports::reserve_port;
+use consigner_testkit::wait::until;
 use mirror::Mirror;
-use ports::free_port;
-use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, KeyPair};
 use rights::Rights;
 use road::Road;
 use std::collections::BTreeMap;
@@ -42,7 +42,7 @@ pub const DEADLINE: Duration = Duration::from_secs(60);
 
 pub struct Lab {
     pub dir: TempDir,
-    ca: Issuer<'static, KeyPair>,
+    ca: Authority,
     pub nodes: BTreeMap<u64, Node>,
     members: BTreeMap<u64, Member>,
     snapshot_every: u64,
@@ -87,21 +87,19 @@ impl Node {
 impl Lab {
     pub fn new(nodes: u64, snapshot_every: u64) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let mut params = CertificateParams::default();
-        params.distinguished_name.push(DnType::CommonName, "peers");
-        params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
-        let key = KeyPair::generate().unwrap();
-        std::fs::write(dir.path().join("ca.pem"), params.self_signed(&key).unwrap().pem()).unwrap();
+        let ca = Authority::new("peers");
+        ca.write(dir.path(), "ca");
+
         let members = (1..=nodes)
             .map(|id| {
-                let peer_addr = format!("127.0.0.1:{}", free_port());
+                let peer_addr = format!("127.0.0.1:{}", reserve_port());
                 let (name, api_url) = (format!("node{id}"), format!("https://127.0.0.1:{id}"));
                 (id, Member { name, peer_addr, api_url, ..Member::default() })
             })
             .collect();
         let lab = Self {
             dir,
-            ca: Issuer::new(params, key),
+            ca,
             nodes: BTreeMap::new(),
             members,
             snapshot_every,
@@ -124,7 +122,7 @@ impl Lab {
 
     /// Another address, and perhaps another name, for the next start of a node.
     pub fn move_to(&mut self, id: u64, name: &str) -> String {
-        let peer_addr = format!("127.0.0.1:{}", free_port());
+        let peer_addr = format!("127.0.0.1:{}", reserve_port());
         let member = self.members.get_mut(&id).unwrap();
         (member.peer_addr, member.name) = (peer_addr.clone(), name.to_owned());
         self.issue_as(id, name);
@@ -133,16 +131,11 @@ impl Lab {
 
     /// A certificate for the next start of a node, of this common name.
     pub fn issue_as(&self, id: u64, name: &str) {
-        let mut params = CertificateParams::new(vec!["localhost".to_owned(), "127.0.0.1".to_owned()]).unwrap();
-        params.distinguished_name = DistinguishedName::new();
-        params.distinguished_name.push(DnType::CommonName, name);
-        let key = KeyPair::generate().unwrap();
-        std::fs::write(self.file(id, "cert"), params.signed_by(&key, &self.ca).unwrap().pem()).unwrap();
-        std::fs::write(self.file(id, "key"), key.serialize_pem()).unwrap();
+        self.ca.issue(&Subject::node(name)).write(self.dir.path(), &format!("node{id}"));
     }
 
-    fn file(&self, id: u64, what: &str) -> PathBuf {
-        self.dir.path().join(format!("node{id}-{what}.pem"))
+    fn file(&self, id: u64, suffix: &str) -> PathBuf {
+        self.dir.path().join(format!("node{id}{suffix}.pem"))
     }
 
     pub fn data_dir(&self, id: u64) -> PathBuf {
@@ -160,7 +153,7 @@ impl Lab {
 
     /// A second node of one id, with a copy of its disk, somewhere else.
     pub async fn start_elsewhere(&self, id: u64, data_dir: PathBuf) -> Node {
-        let peer_addr = format!("127.0.0.1:{}", free_port());
+        let peer_addr = format!("127.0.0.1:{}", reserve_port());
         let member = Member { peer_addr, ..self.members[&id].clone() };
         self.try_start_with(member, id, data_dir).await.unwrap()
     }
@@ -168,7 +161,7 @@ impl Lab {
     async fn try_start_with(&self, member: Member, id: u64, data_dir: PathBuf) -> consigner_base::error::Result<Node> {
         let token = self.tokens.get(&id).copied();
         let ca = self.dir.path().join("ca.pem");
-        let (cert, key) = (self.file(id, "cert"), self.file(id, "key"));
+        let (cert, key) = (self.file(id, ""), self.file(id, "-key"));
         let tls = ClientTls { cert: cert.clone(), key: key.clone(), ca: ca.clone() };
         let fatal: Arc<Mutex<Vec<String>>> = Arc::default();
         let noted = Arc::clone(&fatal);
@@ -222,7 +215,7 @@ impl Lab {
             if self.roads.contains_key(id) {
                 continue;
             }
-            let listener = format!("127.0.0.1:{}", free_port()).parse().unwrap();
+            let listener = format!("127.0.0.1:{}", reserve_port()).parse().unwrap();
             let road = Road::open(member.peer_addr.parse().unwrap(), listener).await;
             self.roads.insert(*id, (road, listener));
         }
@@ -241,7 +234,7 @@ impl Lab {
     pub async fn newcomer(&mut self, id: u64, promote: bool) -> AddMember {
         let cluster = self.nodes.values().next().unwrap().cluster.clone();
         // Raised within a second or two of the cluster's birth; before that there are no tokens.
-        until("the rules", || cluster.read(|state| state.rules_version()) >= 2).await;
+        until("the rules", async || cluster.read(|state| state.rules_version()) >= 2).await;
         let token = cluster.join_token_create(id, Duration::from_secs(600)).await;
         let hash = join_token_hash(&token.unwrap().text);
         AddMember { promote, ..self.stranger(id, Some(hash)).await }
@@ -250,8 +243,8 @@ impl Lab {
     /// Gives the next start of `new` the addresses, name and certificate of `old`.
     pub fn hand_down(&mut self, old: u64, new: u64) {
         self.members.insert(new, self.members[&old].clone());
-        for what in ["cert", "key"] {
-            std::fs::copy(self.file(old, what), self.file(new, what)).unwrap();
+        for suffix in ["", "-key"] {
+            std::fs::copy(self.file(old, suffix), self.file(new, suffix)).unwrap();
         }
     }
 
@@ -264,7 +257,7 @@ impl Lab {
         self.tokens.extend(token.map(|token| (id, token)));
         #[allow(clippy::map_entry, reason = "the entry would borrow what the certificate is made of")]
         if !self.members.contains_key(&id) {
-            let peer_addr = format!("127.0.0.1:{}", free_port());
+            let peer_addr = format!("127.0.0.1:{}", reserve_port());
             let (name, api_url) = (format!("node{id}"), format!("https://127.0.0.1:{id}"));
             self.members.insert(id, Member { name, peer_addr, api_url, ..Member::default() });
             self.issue(id);
@@ -332,7 +325,7 @@ impl Lab {
 
     pub async fn leader(&self) -> u64 {
         let mut leader = None;
-        until("a leader", || {
+        until("a leader", async || {
             leader = self.nodes.iter().find(|(_, n)| n.cluster.leadership() == Leadership::This).map(|(id, _)| *id);
             leader.is_some()
         })
@@ -404,14 +397,6 @@ pub fn sealed(public_key: PublicKey, data_key: u8) -> SealedKey {
 /// Imports a key without history.
 pub fn import(public_key: PublicKey) -> Command {
     Command::ImportKey { sealed: sealed(public_key, 3), history: None, deletions_seen: u64::MAX }
-}
-
-pub async fn until(what: &str, mut holds: impl FnMut() -> bool) {
-    let began = Instant::now();
-    while !holds() {
-        assert!(began.elapsed() < DEADLINE, "waited too long for {what}");
-        tokio::time::sleep(Duration::from_millis(5)).await;
-    }
 }
 
 pub fn attestation(source_epoch: u64, target_epoch: u64, root: u8) -> SignRequest {

@@ -3,9 +3,10 @@
 //! Every expected success and refusal for minimal stores (`should_succeed`) must match. A file with slashable data is
 //! still imported by its maxima; only a file for another chain is rejected.
 
-use crate::slashing_common::{Checked, intent, vectors};
+use crate::slashing_common::{Checked, intent};
 use consigner_rules::interchange::{Interchange, InterchangeError};
 use consigner_rules::{AgreedDuty, Command, Outcome, PublicKey, Root, Ruling};
+use consigner_testkit::need;
 use serde_json::Value;
 use std::collections::BTreeSet;
 
@@ -14,7 +15,7 @@ const FILES: usize = 38;
 
 #[test]
 fn official_set() {
-    let Some(folder) = vectors("eip3076") else { return };
+    let folder = need::vectors("eip3076");
     let mut paths: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();
     paths.retain(|path| path.extension().is_some_and(|extension| extension == "json"));
     paths.sort();

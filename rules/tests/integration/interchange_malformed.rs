@@ -1,7 +1,7 @@
 //! Web3Signer's malformed interchange files: each is refused with the path of its error, or tolerated for a reason.
 
-use crate::slashing_common::vectors;
 use consigner_rules::interchange::{Interchange, Warning};
+use consigner_testkit::need;
 
 /// The expected result for a file.
 enum Expect {
@@ -50,7 +50,7 @@ const FILES: [(&str, Expect); 14] = [
 
 #[test]
 fn every_file_is_refused_or_tolerated_for_a_reason() {
-    let Some(folder) = vectors("interchange-malformed") else { return };
+    let folder = need::vectors("interchange-malformed");
     let present = std::fs::read_dir(&folder).unwrap().count();
     assert_eq!(present, FILES.len(), "a file without an expectation");
     for (name, expected) in &FILES {

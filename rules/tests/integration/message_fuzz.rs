@@ -3,8 +3,9 @@
 use crate::message_support;
 use crate::message_support::{PUBLIC_KEY, kats};
 use consigner_rules::{Network, SignRequest};
+use consigner_testkit::seed;
 use proptest::prelude::*;
-use proptest::test_runner::{Config, TestRunner};
+use proptest::test_runner::TestRunner;
 use std::cell::Cell;
 
 /// Damage to one body.
@@ -63,11 +64,11 @@ fn networks() -> [Network; 4] {
 
 #[test]
 fn damaged_bodies_are_answered() {
-    let Some(kats) = kats() else { return };
+    let kats = kats();
     let networks = networks();
     let bodies: Vec<Vec<u8>> = kats.iter().map(|kat| serde_json::to_vec(&kat.request).unwrap()).collect();
     let (accepted, refused) = (Cell::new(0), Cell::new(0));
-    let mut runner = TestRunner::new(Config { cases: 20_000, failure_persistence: None, ..Config::default() });
+    let mut runner = TestRunner::new(seed::cases(20_000));
     let strategy = (0..bodies.len(), 0..networks.len(), prop::collection::vec(damage(), 1..6));
     runner
         .run(&strategy, |(body, network, damages)| {
@@ -97,11 +98,11 @@ fn damaged_bodies_are_answered() {
 /// Well-formed JSON with misplaced values, which byte damage rarely produces.
 #[test]
 fn bodies_with_values_of_other_bodies_are_answered() {
-    let Some(kats) = kats() else { return };
+    let kats = kats();
     let networks = networks();
     let places: Vec<Vec<String>> = kats.iter().map(|kat| message_support::places(&kat.request)).collect();
     let (accepted, refused) = (Cell::new(0), Cell::new(0));
-    let mut runner = TestRunner::new(Config { cases: 20_000, failure_persistence: None, ..Config::default() });
+    let mut runner = TestRunner::new(seed::cases(20_000));
     let index = any::<prop::sample::Index>;
     let strategy = (index(), index(), prop::collection::vec((index(), index(), index()), 1..4));
     runner

@@ -1,6 +1,6 @@
 //! Tests that errors name the offending field, and that clients' variations are accepted.
 //!
-//! Most bodies come from the known-answer vectors; those tests are skipped without them.
+//! Most bodies come from the known-answer vectors; those tests are in the full suite.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -12,16 +12,17 @@
 )]
 
 use crate::message_support;
-use crate::message_support::{Kat, PUBLIC_KEY, field, kats, known_roots, parse, places, vectors};
+use crate::message_support::{Kat, PUBLIC_KEY, field, kats, known_roots, parse, places};
 use consigner_rules::{Moment, Network, ParseError, SignRequest, SigningType};
+use consigner_testkit::need;
 use serde_json::{Value, json};
 
 fn mainnet() -> Network {
     Network::by_name("mainnet").unwrap()
 }
 
-fn kat(name: &str) -> Option<Kat> {
-    Some(kats()?.into_iter().find(|kat| kat.name == name).unwrap_or_else(|| panic!("no vector {name}")))
+fn kat(name: &str) -> Kat {
+    kats().into_iter().find(|kat| kat.name == name).unwrap_or_else(|| panic!("no vector {name}"))
 }
 
 /// The path of a JSON pointer as error messages write it: `a.b[0].c`.
@@ -34,19 +35,29 @@ fn path_of(pointer: &str) -> String {
 }
 
 /// One body of every type and shape, from the repository and the vectors; the other known answers differ in fork only.
-fn one_of_each() -> Vec<Kat> {
+fn one_of_each(vectors: Vec<Kat>) -> Vec<Kat> {
     let known = known_roots().into_iter().map(|(name, mut known)| {
         let request = known["request"].take();
         Kat { name, signing_root: field(&request, "signingRoot"), request }
     });
     let mut seen = std::collections::BTreeSet::new();
-    let all = known.chain(kats().unwrap_or_default());
+    let all = known.chain(vectors);
     all.filter(|kat| seen.insert((field(&kat.request, "type"), places(&kat.request)))).collect()
 }
 
 #[test]
 fn every_required_field_is_named_when_it_is_missing_or_null() {
-    let kats = one_of_each();
+    assert!(remove_each_field(one_of_each(Vec::new())) > 100);
+}
+
+#[test]
+fn every_required_field_is_named_when_it_is_missing_or_null_in_every_fork() {
+    let removed = remove_each_field(one_of_each(kats()));
+    assert!(removed > 500, "only {removed} fields");
+}
+
+/// Checks the error for each missing field, and returns their number.
+fn remove_each_field(kats: Vec<Kat>) -> usize {
     let network = mainnet();
     let mut removed = 0;
     for kat in &kats {
@@ -73,12 +84,22 @@ fn every_required_field_is_named_when_it_is_missing_or_null() {
             removed += 1;
         }
     }
-    assert!(removed > 500 || vectors().is_none(), "only {removed} fields");
+    removed
 }
 
 #[test]
 fn every_wrong_value_is_named_with_its_field() {
-    let kats = one_of_each();
+    assert!(replace_each_value(one_of_each(Vec::new())) > 100);
+}
+
+#[test]
+fn every_wrong_value_is_named_with_its_field_in_every_fork() {
+    let replaced = replace_each_value(one_of_each(kats()));
+    assert!(replaced > 2000, "only {replaced} values");
+}
+
+/// Checks the error for each wrong value, and returns their number.
+fn replace_each_value(kats: Vec<Kat>) -> usize {
     let network = mainnet();
     let mut replaced = 0;
     for kat in &kats {
@@ -107,7 +128,7 @@ fn every_wrong_value_is_named_with_its_field() {
             }
         }
     }
-    assert!(replaced > 2000 || vectors().is_none(), "only {replaced} values");
+    replaced
 }
 
 /// The slot or epoch fields of the types in the vectors.
@@ -140,7 +161,7 @@ const MOMENTS: &[(&str, &[&str])] = &[
 /// The future-slot bound and the fee recipient list must see the values in the body.
 #[test]
 fn the_particulars_of_a_request_are_those_of_its_body() {
-    let Some(kats) = kats() else { return };
+    let kats = kats();
     let network = mainnet();
     let slots = network.slots_per_epoch();
     let mut seen = std::collections::BTreeSet::new();
@@ -180,7 +201,7 @@ fn the_particulars_of_a_request_are_those_of_its_body() {
 /// An attestation cannot hide a future slot or epoch behind its other fields.
 #[test]
 fn the_furthest_number_of_an_attestation_counts() {
-    let Some(kats) = kats() else { return };
+    let kats = kats();
     let network = mainnet();
     let kat = kats.iter().find(|kat| field(&kat.request, "type") == "ATTESTATION").unwrap();
     for (place, value, slot) in [
@@ -208,7 +229,15 @@ fn is_byte_or_bit_list(pointer: &str) -> bool {
 
 #[test]
 fn types_are_known_in_any_case_and_under_their_aliases() {
-    let kats = one_of_each();
+    check_spellings(one_of_each(Vec::new()));
+}
+
+#[test]
+fn types_are_known_in_any_case_and_under_their_aliases_in_every_fork() {
+    check_spellings(one_of_each(kats()));
+}
+
+fn check_spellings(kats: Vec<Kat>) {
     let network = mainnet();
     for mut kat in kats {
         let name = field(&kat.request, "type");
@@ -252,7 +281,7 @@ fn gloas_objects_may_be_bare_and_under_lighthouses_names() {
         ("gloas_execution_payload_bid", "execution_payload_bid", "execution_payload_bid"),
         ("heze_execution_payload_bid", "execution_payload_bid", "execution_payload_bid"),
     ] {
-        let Some(mut kat) = kat(name) else { return };
+        let mut kat = kat(name);
         let body = kat.request.as_object_mut().unwrap();
         let data = body.remove(key).unwrap()["data"].take();
         body.insert(alias.to_owned(), data);
@@ -262,17 +291,17 @@ fn gloas_objects_may_be_bare_and_under_lighthouses_names() {
 
 #[test]
 fn versions_of_blocks_are_upper_case_and_those_of_other_objects_in_any_case() {
-    let Some(mut block) = kat("fulu_block_v2") else { return };
+    let mut block = kat("fulu_block_v2");
     block.request["beacon_block"]["version"] = json!("fulu");
     let error = parse(&block.request, &mainnet()).unwrap_err().to_string();
     assert!(error.starts_with("beacon_block.version: unknown version \"fulu\""), "{error}");
     for name in ["fulu_aggregate_and_proof_v2", "deneb_aggregate_and_proof_v2"] {
-        let mut aggregate = kat(name).unwrap();
+        let mut aggregate = kat(name);
         let version = field(&aggregate.request["aggregate_and_proof"], "version").to_lowercase();
         aggregate.request["aggregate_and_proof"]["version"] = json!(version);
         assert!(parse(&aggregate.request, &mainnet()).is_ok());
     }
-    let mut bid = kat("gloas_execution_payload_bid").unwrap();
+    let mut bid = kat("gloas_execution_payload_bid");
     bid.request["execution_payload_bid"]["version"] = json!("FULU");
     let error = parse(&bid.request, &mainnet()).unwrap_err().to_string();
     assert!(error.starts_with("execution_payload_bid.version:") && error.ends_with("GLOAS, HEZE"), "{error}");
@@ -280,7 +309,7 @@ fn versions_of_blocks_are_upper_case_and_those_of_other_objects_in_any_case() {
 
 #[test]
 fn the_version_of_an_aggregate_must_fit_the_schedule_where_there_is_one() {
-    let Some(electra) = kat("electra_aggregate_and_proof_v2") else { return };
+    let electra = kat("electra_aggregate_and_proof_v2");
     let mut wrong = electra.request.clone();
     wrong["aggregate_and_proof"]["version"] = json!("DENEB");
     let error = parse(&wrong, &mainnet()).unwrap_err().to_string();
@@ -290,27 +319,27 @@ fn the_version_of_an_aggregate_must_fit_the_schedule_where_there_is_one() {
     same_shape["aggregate_and_proof"]["version"] = json!("FULU");
     assert_eq!(parse(&same_shape, &mainnet()).unwrap().signing_root.to_string(), electra.signing_root);
     // Once Gloas has a date, its version does not fit earlier slots, and a bare object follows the date alone.
-    let gloas = kat("gloas_aggregate_and_proof_v2").unwrap();
-    let bare = kat("gloas_aggregate_and_proof_legacy").unwrap();
-    let Some(scheduled) = mainnet_with_gloas(500_000) else { return };
+    let gloas = kat("gloas_aggregate_and_proof_v2");
+    let bare = kat("gloas_aggregate_and_proof_legacy");
+    let scheduled = mainnet_with_gloas(500_000);
     assert!(parse(&gloas.request, &scheduled).is_ok());
     assert!(parse(&bare.request, &scheduled).is_ok());
-    let Some(later) = mainnet_with_gloas(500_008) else { return };
+    let later = mainnet_with_gloas(500_008);
     let error = parse(&gloas.request, &later).unwrap_err().to_string();
     assert!(error.contains("GLOAS does not fit slot 16000229, which belongs to FULU"), "{error}");
     assert!(matches!(parse(&bare.request, &later).unwrap_err(), ParseError::SigningRootMismatch { .. }));
 }
 
-fn mainnet_with_gloas(epoch: u64) -> Option<Network> {
-    let text = std::fs::read_to_string(vectors()?.join("networks/mainnet.yaml")).unwrap();
+fn mainnet_with_gloas(epoch: u64) -> Network {
+    let text = std::fs::read_to_string(need::vectors("networks/mainnet.yaml")).unwrap();
     let text = text.replace(&format!("GLOAS_FORK_EPOCH: {}", u64::MAX), &format!("GLOAS_FORK_EPOCH: {epoch}"));
-    Some(Network::from_yaml(&text, "mainnet").unwrap())
+    Network::from_yaml(&text, "mainnet").unwrap()
 }
 
 #[test]
 fn a_block_is_a_header_or_for_the_first_two_forks_whole_but_not_both() {
-    let Some(altair) = kat("altair_block_v2") else { return };
-    let fulu = kat("fulu_block_v2").unwrap();
+    let altair = kat("altair_block_v2");
+    let fulu = kat("fulu_block_v2");
     let mut header_of_altair = fulu.request.clone();
     header_of_altair["beacon_block"]["version"] = json!("ALTAIR");
     assert!(parse(&header_of_altair, &mainnet()).is_ok());
@@ -326,7 +355,7 @@ fn a_block_is_a_header_or_for_the_first_two_forks_whole_but_not_both() {
 #[test]
 fn fork_info_is_not_read_where_no_chain_is_meant_and_must_be_whole_elsewhere() {
     for name in ["validator_registration", "deposit", "gloas_builder_request_auth"] {
-        let Some(mut kat) = kat(name) else { return };
+        let mut kat = kat(name);
         for fork_info in [
             Value::Null,
             json!({ "fork": null, "genesis_validators_root": format!("0x{}", "00".repeat(32)) }),
@@ -338,7 +367,7 @@ fn fork_info_is_not_read_where_no_chain_is_meant_and_must_be_whole_elsewhere() {
             assert_eq!(request.genesis_validators_root, None);
         }
     }
-    let mut attestation = kat("fulu_attestation").unwrap();
+    let mut attestation = kat("fulu_attestation");
     attestation.request["fork_info"]["fork"] = Value::Null;
     assert_eq!(parse(&attestation.request, &mainnet()).unwrap_err().to_string(), "fork_info.fork: missing");
 }
@@ -346,7 +375,7 @@ fn fork_info_is_not_read_where_no_chain_is_meant_and_must_be_whole_elsewhere() {
 /// EIP-7044: an exit may name an epoch before Deneb on a chain that is past it.
 #[test]
 fn an_old_exit_has_the_capella_domain_when_the_chain_is_past_deneb() {
-    let Some(mut kat) = kat("fulu_voluntary_exit_current_fork_info") else { return };
+    let mut kat = kat("fulu_voluntary_exit_current_fork_info");
     let exit = json!({ "epoch": "100", "validator_index": "99" });
     let request = |mut body: Value| {
         body.as_object_mut().unwrap().remove("signingRoot");
@@ -361,7 +390,7 @@ fn an_old_exit_has_the_capella_domain_when_the_chain_is_past_deneb() {
 
 #[test]
 fn plain_numbers_unknown_fields_and_missing_prefixes_are_taken() {
-    let Some(kat) = kat("fulu_attestation") else { return };
+    let kat = kat("fulu_attestation");
     let mut body = kat.request.clone();
     for pointer in ["/attestation/slot", "/attestation/source/epoch", "/fork_info/fork/epoch"] {
         let value = body.pointer_mut(pointer).unwrap();
@@ -377,7 +406,7 @@ fn plain_numbers_unknown_fields_and_missing_prefixes_are_taken() {
 /// Parsers disagree on which duplicate field wins, so what was checked and what is signed could differ.
 #[test]
 fn a_field_given_twice_is_refused_wherever_it_stands() {
-    let Some(kat) = kat("fulu_attestation") else { return };
+    let kat = kat("fulu_attestation");
     let text = kat.request.to_string();
     for (once, twice) in [
         ("\"target\":{", "\"target\":{\"epoch\":\"1\","),
@@ -395,7 +424,7 @@ fn a_field_given_twice_is_refused_wherever_it_stands() {
 
 #[test]
 fn both_spellings_of_the_signing_root_must_be_right() {
-    let Some(mut kat) = kat("fulu_attestation") else { return };
+    let mut kat = kat("fulu_attestation");
     kat.request["signing_root"] = json!(kat.signing_root);
     assert!(parse(&kat.request, &mainnet()).is_ok());
     kat.request["signing_root"] = json!(message_support::flip_last_digit(&kat.signing_root));
@@ -421,12 +450,12 @@ fn bodies_made_to_exhaust_are_refused_early() {
 
 #[test]
 fn lists_longer_than_their_limit_are_refused() {
-    let Some(mut kat) = kat("phase0_block_v2") else { return };
+    let mut kat = kat("phase0_block_v2");
     let slashing = kat.request["beacon_block"]["block"]["body"]["proposer_slashings"][0].clone();
     kat.request["beacon_block"]["block"]["body"]["proposer_slashings"] = json!(vec![slashing; 17]);
     let error = parse(&kat.request, &mainnet()).unwrap_err().to_string();
     assert_eq!(error, "beacon_block.block.body.proposer_slashings: expected at most 16 elements, found 17");
-    let mut aggregate = self::kat("deneb_aggregate_and_proof_v2").unwrap();
+    let mut aggregate = self::kat("deneb_aggregate_and_proof_v2");
     let bits = aggregate.request.pointer_mut("/aggregate_and_proof/data/aggregate/aggregation_bits").unwrap();
     *bits = json!(format!("0x{}02", "00".repeat(256)));
     let error = parse(&aggregate.request, &mainnet()).unwrap_err().to_string();

@@ -1,20 +1,18 @@
 //! Checks the built-in networks against the networks' own configuration files.
 
-use crate::message_support::{network_file, vectors};
+use crate::message_support::network_file;
 use consigner_rules::Network;
 use consigner_rules::network::Fork;
+use consigner_testkit::need;
 
 /// Rows that are newer than the files. The tests of the table itself hold their values.
 const NEWER: &[(&str, Fork)] = &[("sepolia", Fork::Gloas), ("hoodi", Fork::Gloas), ("lukso", Fork::Fulu)];
 
 #[test]
 fn the_table_equals_the_files() {
-    if vectors().is_none() {
-        return;
-    }
     for name in Network::NAMES.iter().filter(|name| **name != "plataberget") {
         let builtin = Network::by_name(name).unwrap();
-        let file = network_file(name).unwrap();
+        let file = network_file(name);
         assert_eq!(file.name(), builtin.name());
         assert_eq!(file.preset(), builtin.preset());
         assert_eq!(file.slot_duration_ms(), builtin.slot_duration_ms());
@@ -27,9 +25,8 @@ fn the_table_equals_the_files() {
 
 #[test]
 fn the_specifications_own_configurations_are_read() {
-    let Some(vectors) = vectors() else { return };
     for name in ["mainnet", "minimal"] {
-        let path = vectors.join(format!("consensus-specs/configs/{name}.yaml"));
+        let path = need::vectors(&format!("consensus-specs/configs/{name}.yaml"));
         let network = Network::from_yaml(&std::fs::read_to_string(path).unwrap(), name).unwrap();
         let builtin = Network::by_name(name).unwrap();
         assert_eq!(network.preset(), builtin.preset());
@@ -40,11 +37,10 @@ fn the_specifications_own_configurations_are_read() {
 /// The preset values that the binary holds are those of the specification's presets.
 #[test]
 fn presets_equal_the_specifications() {
-    let Some(vectors) = vectors() else { return };
     for name in ["mainnet", "minimal"] {
         let preset = *Network::by_name(name).unwrap().preset();
         let value = |file: &str, key: &str| -> u64 {
-            let path = vectors.join(format!("consensus-specs/presets/{name}/{file}.yaml"));
+            let path = need::vectors(&format!("consensus-specs/presets/{name}/{file}.yaml"));
             let text = std::fs::read_to_string(path).unwrap();
             let line = text.lines().find(|line| line.starts_with(&format!("{key}:"))).unwrap();
             line.split_once(':').unwrap().1.trim().parse().unwrap()

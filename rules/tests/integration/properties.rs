@@ -18,6 +18,7 @@ use consigner_rules::state::{Cluster, Rebirth, State};
 use consigner_rules::{
     AgreedDuty, ArchiveCursor, Command, CommandBatch, Outcome, PublicKey, Root, Ruling, SealedKey, codec,
 };
+use consigner_testkit::seed;
 use proptest::collection::vec;
 use proptest::option;
 use proptest::prelude::*;
@@ -234,7 +235,7 @@ fn governed_cluster(commands: Vec<Vec<Command>>) {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(256) })]
+    #![proptest_config(seed::cases(256))]
 
     #[test]
     fn random_batches_keep_every_promise(batches in vec(batches(), 1..12)) {

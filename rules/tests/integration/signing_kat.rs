@@ -13,9 +13,10 @@
 )]
 
 use crate::message_support;
-use crate::message_support::{field, files, kats, known_roots, network_file, parse, vectors};
+use crate::message_support::{field, files, kats, known_roots, network_file, parse};
 use consigner_rules::message::SignPath;
 use consigner_rules::{AgreedDuty, Moment, Network, ParseError, SignRequest, SigningType};
+use consigner_testkit::need;
 use serde_json::{Value, json};
 
 #[test]
@@ -39,7 +40,7 @@ fn every_type_has_a_known_root() {
 
 #[test]
 fn every_known_answer_is_met() {
-    let Some(kats) = kats() else { return };
+    let kats = kats();
     assert!(kats.len() >= 118, "only {} vectors", kats.len());
     let network = Network::by_name("mainnet").unwrap();
     for kat in &kats {
@@ -54,7 +55,7 @@ fn every_known_answer_is_met() {
 
 #[test]
 fn every_known_answer_is_met_without_the_clients_root() {
-    let Some(kats) = kats() else { return };
+    let kats = kats();
     let network = Network::by_name("mainnet").unwrap();
     for mut kat in kats {
         kat.request.as_object_mut().unwrap().remove("signingRoot");
@@ -64,7 +65,7 @@ fn every_known_answer_is_met_without_the_clients_root() {
 
 #[test]
 fn another_root_than_the_payloads_is_refused_with_both() {
-    let Some(kats) = kats() else { return };
+    let kats = kats();
     let network = Network::by_name("mainnet").unwrap();
     for mut kat in kats {
         let flipped = message_support::flip_last_digit(&kat.signing_root);
@@ -82,8 +83,7 @@ fn another_root_than_the_payloads_is_refused_with_both() {
 
 #[test]
 fn requests_that_lodestar_sent_have_its_roots() {
-    let Some(vectors) = vectors() else { return };
-    let minimal = std::fs::read_to_string(vectors.join("networks/minimal.yaml")).unwrap();
+    let minimal = std::fs::read_to_string(need::vectors("networks/minimal.yaml")).unwrap();
     let mut seen = 0;
     for (file, epochs) in [
         ("lodestar-1.5.1-phase0-altair-bellatrix.samples.jsonl", [1, 2, u64::MAX]),
@@ -94,7 +94,7 @@ fn requests_that_lodestar_sent_have_its_roots() {
             text = text.replace(&format!("{fork}_FORK_EPOCH: {}", u64::MAX), &format!("{fork}_FORK_EPOCH: {epoch}"));
         }
         let network = Network::from_yaml(&text, "lodestar").unwrap();
-        for line in std::fs::read_to_string(vectors.join("clients/lodestar").join(file)).unwrap().lines() {
+        for line in std::fs::read_to_string(need::vectors("clients/lodestar").join(file)).unwrap().lines() {
             let sample: Value = serde_json::from_str(line).unwrap();
             let body = &sample["body"];
             if body.is_null() {
@@ -115,11 +115,10 @@ fn requests_that_lodestar_sent_have_its_roots() {
 /// Uses the examples of Web3Signer's OpenAPI file that are internally consistent.
 #[test]
 fn openapi_examples_have_their_roots() {
-    let Some(vectors) = vectors() else { return };
-    let path = vectors.join("openapi/web3signer/signing/paths/sign.yaml");
+    let path = need::vectors("openapi/web3signer/signing/paths/sign.yaml");
     let description: Value = serde_saphyr::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
     let examples = &description["post"]["requestBody"]["content"]["application/json"]["examples"];
-    let network = network_file("minimal").expect("vectors are there");
+    let network = network_file("minimal");
     let mut equal = 0;
     let mut different = Vec::new();
     for (name, example) in examples.as_object().unwrap() {
@@ -155,8 +154,8 @@ fn openapi_examples_have_their_roots() {
 /// Teku's bodies carry mock roots and fork versions, so only their shape is tested: they fail at the root and nowhere else.
 #[test]
 fn bodies_of_teku_have_a_known_shape() {
-    let Some(files) = files("clients/teku") else { return };
-    let network = network_file("minimal").expect("vectors are there");
+    let files = files("clients/teku");
+    let network = network_file("minimal");
     for (name, mut body) in files {
         for place in ["/fork_info/fork/previous_version", "/fork_info/fork/current_version"] {
             if let Some(version) = body.pointer_mut(place) {
@@ -180,7 +179,7 @@ fn bodies_of_teku_have_a_known_shape() {
 /// Every attestation is parsed and hashed, so print the cost. The bound is loose, for debug builds on busy machines.
 #[test]
 fn an_attestation_is_understood_quickly() {
-    let Some(kats) = kats() else { return };
+    let kats = kats();
     let network = Network::by_name("mainnet").unwrap();
     let kat = kats.iter().find(|kat| kat.name == "fulu_attestation").unwrap();
     let body = serde_json::to_vec(&kat.request).unwrap();

@@ -87,6 +87,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(consigner_testkit::seed::cases(256))]
+
         #[test]
         fn what_is_written_is_read(value in any::<u64>(), shift in 0_u32..64) {
             let value = value >> shift;

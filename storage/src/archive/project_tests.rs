@@ -1,4 +1,5 @@
 use super::*;
+use consigner_testkit::seed;
 use proptest::prelude::*;
 
 fn key() -> impl Strategy<Value = PublicKey> {
@@ -108,6 +109,8 @@ fn texts(columns: &Projection) -> Vec<&str> {
 }
 
 proptest! {
+    #![proptest_config(seed::cases(256))]
+
     #[test]
     fn a_change_comes_back_as_it_was(change in prop_oneof![recorded(), event()]) {
         let columns = Projection::of(&change);

@@ -95,6 +95,8 @@ mod tests {
     use std::collections::BTreeSet;
 
     proptest! {
+        #![proptest_config(consigner_testkit::seed::cases(256))]
+
         #[test]
         fn ranges_are_sets_of_indexes(steps in prop::collection::vec((any::<bool>(), 0_u64..40, 0_u64..40), 0..30)) {
             let mut ranges = Ranges::default();

@@ -8,16 +8,16 @@ use consigner_storage::archive::{Archive, ArchiveDb, ArchiveError, ArchivedClust
 use std::path::Path;
 use std::time::Duration;
 
-use crate::support::archive_db::archive_db;
-use crate::support::pgbouncer::PgBouncer;
-use crate::support::postgres::{OWNER, Postgres, READER, WRITER};
+use crate::archive_db::archive_db;
+use consigner_testkit::pgbouncer::PgBouncer;
+use consigner_testkit::postgres::{OWNER, Postgres, READER, WRITER};
 
 /// Far more than any call takes.
 pub const DEADLINE: Duration = Duration::from_secs(60);
 
-/// The server, and the writer's way through the pooler where there is one.
+/// The server, and the writer's way through the pooler.
 pub struct Servers {
-    pub pooler: Option<PgBouncer>,
+    pub pooler: PgBouncer,
     pub postgres: Postgres,
 }
 
@@ -28,16 +28,16 @@ pub enum Route {
     Pooler,
 }
 
+impl Route {
+    pub const ALL: [Self; 2] = [Self::Direct, Self::Pooler];
+}
+
 impl Servers {
-    pub fn start(dir: &Path) -> Option<Self> {
-        let postgres = Postgres::start(dir)?;
+    pub fn start(dir: &Path) -> Self {
+        let postgres = Postgres::start(dir);
         postgres.archive("roles");
         let pooler = PgBouncer::start(&postgres, WRITER);
-        Some(Self { pooler, postgres })
-    }
-
-    pub fn routes(&self) -> Vec<Route> {
-        if self.pooler.is_some() { vec![Route::Direct, Route::Pooler] } else { vec![Route::Direct] }
+        Self { pooler, postgres }
     }
 
     /// A database as an operator leaves it: roles, tables, rights.
@@ -57,11 +57,11 @@ impl Servers {
     /// The writer's, through this route.
     pub fn writer(&self, route: Route, database: &str) -> ArchiveDb {
         let direct = self.db(WRITER, database);
-        match (route, &self.pooler) {
-            (Route::Pooler, Some(pooler)) => {
-                ArchiveDb { url: pooler.url(database), channel_binding: ChannelBinding::Prefer, ..direct }
+        match route {
+            Route::Pooler => {
+                ArchiveDb { url: self.pooler.url(database), channel_binding: ChannelBinding::Prefer, ..direct }
             }
-            (Route::Direct | Route::Pooler, _) => direct,
+            Route::Direct => direct,
         }
     }
 

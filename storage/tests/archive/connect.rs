@@ -1,10 +1,11 @@
 //! Who does not prove who it is gets the precise reason; what is renewed on the disk is used by the next connection.
 
 use consigner_storage::archive::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
+use consigner_testkit::wait::eventually;
 use std::time::Duration;
 
 use crate::common::{Route, Servers, told};
-use crate::support::postgres::{READER, START, ServerCertificate, WRITER, wait_for};
+use consigner_testkit::postgres::{READER, ServerCertificate, WRITER};
 
 fn tls(servers: &Servers, ca: &str, certificate: Option<&str>) -> ServerProof {
     let file = |name: String| servers.postgres.path(&name);
@@ -27,12 +28,12 @@ async fn refused(what: &str, db: ArchiveDb, class: &str, named: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_is_not_right_gets_the_reason() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let postgres = &servers.postgres;
     postgres.issue_foreign("foreign", WRITER);
     postgres.issue_expired("expired", WRITER);
     // Written by `issue_foreign`: a CA that issued nothing here.
-    for route in servers.routes() {
+    for route in Route::ALL {
         let right = || servers.writer(route, "roles");
         let with =
             |ca: &str, certificate: Option<&str>| ArchiveDb { server: tls(&servers, ca, certificate), ..right() };
@@ -112,13 +113,12 @@ async fn loose(servers: &Servers) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_channel_is_bound_where_it_can_be_and_a_silent_server_costs_the_deadline() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     servers.db(READER, "roles").connect().await.unwrap();
-    if servers.pooler.is_some() {
-        let strict = servers.writer(Route::Pooler, "roles");
-        let strict = ArchiveDb { channel_binding: ChannelBinding::Require, ..strict };
-        refused("the pooler has no channel binding", strict, "auth", "PgBouncer").await;
-    }
+
+    let strict = servers.writer(Route::Pooler, "roles");
+    let strict = ArchiveDb { channel_binding: ChannelBinding::Require, ..strict };
+    refused("the pooler has no channel binding", strict, "auth", "PgBouncer").await;
     // Accepts, and says nothing.
     let silent = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let url = format!("postgres://{WRITER}@localhost:{}/roles", silent.local_addr().unwrap().port());
@@ -139,7 +139,7 @@ async fn several_servers(servers: &Servers, silent: u16) {
     };
     let all = [silent, standby.port, primary.port];
     let mut archive = db(&all, "", 12).connect_to_primary().await.unwrap();
-    wait_for("the standby", START, || {
+    eventually("the standby", || {
         (primary.sql("postgres", "SELECT count(*) FROM pg_stat_replication").trim() == "1").then_some(())
     });
     assert_eq!(archive.asynchronous_standbys().await.unwrap(), 1, "the primary has one, the standby none");
@@ -149,7 +149,7 @@ async fn several_servers(servers: &Servers, silent: u16) {
 
     primary.sql("postgres", "ALTER SYSTEM SET synchronous_standby_names = '*'");
     primary.restart();
-    wait_for("the standby", START, || {
+    eventually("the standby", || {
         (primary.sql("postgres", "SELECT sync_state FROM pg_stat_replication").trim() == "sync").then_some(())
     });
     let mut archive = db(&[primary.port], "", 60).connect().await.unwrap();

@@ -3,7 +3,7 @@
 use consigner_storage::archive::ArchiveDb;
 
 use crate::common::{Route, Servers, batch, begin, one_of_each};
-use crate::support::postgres::{Postgres, READER, WRITER};
+use consigner_testkit::postgres::{Postgres, READER, WRITER};
 
 const PARENTS: [&str; 7] = [
     "signed_blocks",
@@ -23,7 +23,7 @@ fn allowed(postgres: &Postgres, database: &str, role: &str, statement: &str) -> 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_writer_only_adds_and_the_reader_only_looks() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let database = servers.migrated("archive").await;
     let postgres = &servers.postgres;
     let (mut archive, cluster) = servers.entered(Route::Direct, database).await;

@@ -6,7 +6,7 @@ use consigner_storage::archive::migrate;
 
 use crate::common::{Route, Servers, begin, identity, key, vote};
 use crate::life::write;
-use crate::support::postgres::{OWNER, READER};
+use consigner_testkit::postgres::{OWNER, READER};
 
 const DATABASE: &str = "keys";
 
@@ -18,7 +18,7 @@ fn entries(entries: Vec<(u64, Vec<Change>)>) -> Vec<ArchiveRow> {
 #[tokio::test(flavor = "multi_thread")]
 async fn deleted_keys_and_those_of_another_cluster_are_named() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     servers.migrated(DATABASE).await;
     let (mut writer, first) = servers.entered(Route::Pooler, DATABASE).await;
     let mut reader = servers.db(READER, DATABASE).connect().await.unwrap();

@@ -1,10 +1,9 @@
-//! The archive against a real Postgres, direct and through a real PgBouncer. Each test says what it skipped and why where
-//! one of them is not installed.
+//! The archive against a real Postgres, direct and through a real PgBouncer.
 #![cfg(feature = "postgres")]
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
-#[path = "../support/mod.rs"]
-mod support;
+#[path = "../support/archive_db.rs"]
+mod archive_db;
 
 mod common;
 mod connect;

@@ -3,12 +3,12 @@
 use consigner_storage::archive::{ErrorKind, Roles, migrate};
 
 use crate::common::{Route, Servers, identity, roles};
-use crate::support::postgres::{OWNER, READER, WRITER};
+use consigner_testkit::postgres::{OWNER, READER, WRITER};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_migration_says_what_it_would_do_and_does_it_once() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let postgres = &servers.postgres;
     let database = postgres.archive("archive");
     let mut owner = servers.db(OWNER, database).connect().await.unwrap();
@@ -85,8 +85,8 @@ async fn versions(servers: &Servers, database: &str, archive: &mut consigner_sto
 #[tokio::test(flavor = "multi_thread")]
 async fn another_cluster_comes_in_only_by_an_operators_word() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
-    for (route, database) in servers.routes().into_iter().zip(["direct", "pooled"]) {
+    let servers = Servers::start(dir.path());
+    for (route, database) in Route::ALL.into_iter().zip(["direct", "pooled"]) {
         servers.migrated(database).await;
         let mut owner = servers.db(OWNER, database).connect().await.unwrap();
         let empty = migrate::adopt(&mut owner, &identity(2).cluster_id).await.unwrap_err();

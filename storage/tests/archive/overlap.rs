@@ -2,13 +2,13 @@
 
 use consigner_rules::archive::ArchiveCursor;
 
-use crate::common::{Servers, batch, begin, one_of_each, vote};
+use crate::common::{Route, Servers, batch, begin, one_of_each, vote};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_rows_again_change_nothing_and_others_are_a_conflict() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
-    for (route, database) in servers.routes().into_iter().zip(["direct", "pooled"]) {
+    let servers = Servers::start(dir.path());
+    for (route, database) in Route::ALL.into_iter().zip(["direct", "pooled"]) {
         servers.migrated(database).await;
         let sql = |text: &str| servers.postgres.sql(database, text);
         let (mut archive, cluster) = servers.entered(route, database).await;

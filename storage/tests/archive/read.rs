@@ -9,12 +9,12 @@ use std::collections::BTreeSet;
 
 use crate::common::{Servers, begin, history, identity, key};
 use crate::life::{ENTRIES, archived};
-use crate::support::postgres::READER;
+use consigner_testkit::postgres::READER;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_come_back_whole_and_in_order() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let (_writer, cluster, rows, mark) = archived(&servers, "archive").await;
     let mut archive = servers.db(READER, "archive").connect().await.unwrap();
     assert_eq!(archive.clusters().await.unwrap(), std::slice::from_ref(&cluster));
@@ -98,7 +98,7 @@ fn duty(change: &Change) -> Option<(AgreedDuty, bool)> {
 #[tokio::test(flavor = "multi_thread")]
 async fn gaps_are_listed_and_are_no_fault() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     servers.migrated("gaps").await;
     let (mut archive, cluster) = servers.entered(crate::common::Route::Pooler, "gaps").await;
     let empty = verify(&mut archive, &cluster, Some(begin()), |_, _| ()).await.unwrap();

@@ -1,12 +1,12 @@
 //! The servers of these tests do what the tests need: start, die, come back, show other certificates.
 
-use crate::support::pgbouncer::PgBouncer;
-use crate::support::postgres::{Postgres, ServerCertificate, WRITER};
+use consigner_testkit::pgbouncer::PgBouncer;
+use consigner_testkit::postgres::{Postgres, ServerCertificate, WRITER};
 
 #[test]
 fn a_server_dies_comes_back_and_shows_another_certificate() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(postgres) = Postgres::start(dir.path()) else { return };
+    let postgres = Postgres::start(dir.path());
     let database = postgres.archive("archive");
     let select = || postgres.sql(database, "SELECT 1").trim().to_owned();
     postgres.kill();
@@ -21,5 +21,5 @@ fn a_server_dies_comes_back_and_shows_another_certificate() {
     postgres.read_only(database, false);
     postgres.show(ServerCertificate::Expired);
     postgres.show(ServerCertificate::Right);
-    assert!(PgBouncer::start(&postgres, WRITER).is_none_or(|pooler| pooler.port != postgres.port));
+    assert_ne!(PgBouncer::start(&postgres, WRITER).port, postgres.port);
 }

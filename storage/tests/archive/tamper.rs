@@ -96,7 +96,7 @@ fn other(column: &str, kind: &str) -> String {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_altered_column_of_every_table_is_named() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let mut bench = Bench::new(servers).await;
     assert!(bench.after(&[], "SELECT 1").await.is_empty());
     for table in Table::ALL {
@@ -120,7 +120,7 @@ async fn every_altered_column_of_every_table_is_named() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_that_are_deleted_doubled_moved_or_swapped_are_named() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let mut bench = Bench::new(servers).await;
     for table in Table::ALL {
         let places = bench.places(table);
@@ -163,7 +163,7 @@ async fn rows_that_are_deleted_doubled_moved_or_swapped_are_named() {
 #[tokio::test(flavor = "multi_thread")]
 async fn who_the_archive_is_of_is_proven_by_how_it_began() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let mut bench = Bench::new(servers).await;
     let ArchivedCluster { cluster_id, network, genesis_validators_root, .. } = bench.cluster.clone();
     let identity = ClusterIdentity { cluster_id, network, genesis_validators_root };
@@ -189,7 +189,7 @@ async fn who_the_archive_is_of_is_proven_by_how_it_began() {
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_of_nobody_are_named_in_every_table() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let mut bench = Bench::new(servers).await;
     for (table, number) in Table::ALL.map(Table::name).into_iter().chain(["batches"]).zip([-3, 0, 2, 7].iter().cycle())
     {
@@ -208,7 +208,7 @@ async fn rows_of_nobody_are_named_in_every_table() {
 #[tokio::test(flavor = "multi_thread")]
 async fn batches_ends_and_strangers_are_named() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let mut bench = Bench::new(servers).await;
     let middle = "(SELECT last_index FROM consigner.batches ORDER BY last_index OFFSET 2 LIMIT 1)";
     let bounds =

@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use tokio_postgres::NoTls;
 
 use crate::common::{Route, Servers, batch, begin, one_of_each, vote};
-use crate::support::postgres::Postgres;
+use consigner_testkit::postgres::Postgres;
 
 /// A session of the superuser that holds a lock until it is dropped.
 struct Hold {
@@ -78,8 +78,8 @@ impl Case<'_> {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_in_trouble_keeps_all_or_nothing() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
-    for (route, database) in servers.routes().into_iter().zip(["direct", "pooled"]) {
+    let servers = Servers::start(dir.path());
+    for (route, database) in Route::ALL.into_iter().zip(["direct", "pooled"]) {
         servers.migrated(database).await;
         let (rows, after) = batch(&begin(), 1, vec![one_of_each(), vec![vote(1, 2, 3)]]);
         let case = Case { servers: &servers, database, db: servers.writer(route, database), rows, after };
@@ -208,7 +208,7 @@ async fn reached(case: &Case<'_>) -> (Archive, ArchivedCluster) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_is_on_the_disk_before_it_is_reported() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let database = servers.migrated("archive").await;
     // An operator's default must not make the cluster forget rows that a power cut would take.
     let sql = |text: &str| servers.postgres.sql(database, text);

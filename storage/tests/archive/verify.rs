@@ -6,20 +6,19 @@ use consigner_storage::archive::{ArchiveDb, ChannelBinding, verify};
 
 use crate::common::{Route, Servers, begin, vote};
 use crate::life::archived;
-use crate::support::pgbouncer::PgBouncer;
-use crate::support::postgres::READER;
+use consigner_testkit::pgbouncer::PgBouncer;
+use consigner_testkit::postgres::READER;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn some_thousand_rows_are_proven_while_more_come() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let (mut writer, cluster, rows, mark) = archived(&servers, "archive").await;
     let mut readers = vec![servers.db(READER, "archive")];
     let pooler = PgBouncer::start(&servers.postgres, READER);
-    if let Some(pooler) = &pooler {
-        let url = pooler.url("archive");
-        readers.push(ArchiveDb { url, channel_binding: ChannelBinding::Prefer, ..servers.db(READER, "archive") });
-    }
+
+    let url = pooler.url("archive");
+    readers.push(ArchiveDb { url, channel_binding: ChannelBinding::Prefer, ..servers.db(READER, "archive") });
     for db in &readers {
         let mut reader = db.connect().await.unwrap();
         let mut told = Vec::new();

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use crate::common::{DEADLINE, Route, Servers, begin, history, identity, key, vote};
 use crate::life::{ENTRIES, expected, floor, imports, life, marks, write};
-use crate::support::postgres::{OWNER, READER};
+use consigner_testkit::postgres::{OWNER, READER};
 
 const DATABASE: &str = "archive";
 
@@ -43,7 +43,7 @@ async fn two_lives(servers: &Servers) -> (Archive, [ArchivedCluster; 2], [Vec<Ar
 #[tokio::test(flavor = "multi_thread")]
 async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let (mut archive, clusters, rows, lost) = two_lives(&servers).await;
     for cluster in &clusters {
         let report = verify(&mut archive, cluster, None, |_, _| ()).await.unwrap();

@@ -3,13 +3,13 @@
 use consigner_rules::archive::ArchiveCursor;
 
 use crate::common::{Route, Servers, batch, begin, history, identity, one_of_each, vote};
-use crate::support::postgres::OWNER;
+use consigner_testkit::postgres::OWNER;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_written_lies_there_once_and_the_head_says_so() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
-    for (route, database) in servers.routes().into_iter().zip(["direct", "pooled"]) {
+    let servers = Servers::start(dir.path());
+    for (route, database) in Route::ALL.into_iter().zip(["direct", "pooled"]) {
         servers.migrated(database).await;
         let (mut archive, cluster) = servers.entered(route, database).await;
         assert_eq!(archive.head(&cluster).await.unwrap(), None, "{route:?}");
@@ -78,9 +78,9 @@ fn links(servers: &Servers, database: &str, marks: &[ArchiveCursor]) {
 #[tokio::test(flavor = "multi_thread")]
 async fn of_two_writers_one_finds_that_the_head_moved() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let database = servers.migrated("archive").await;
-    let last = servers.routes().last().copied().unwrap_or(Route::Direct);
+    let last = Route::ALL.last().copied().unwrap_or(Route::Direct);
     let (mut one, cluster) = servers.entered(Route::Direct, database).await;
     let (mut two, _) = servers.entered(last, database).await;
     let mut before = begin();
@@ -105,8 +105,8 @@ async fn of_two_writers_one_finds_that_the_head_moved() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_writer_makes_the_partitions_that_its_rows_need() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
-    for (route, database) in servers.routes().into_iter().zip(["direct", "pooled"]) {
+    let servers = Servers::start(dir.path());
+    for (route, database) in Route::ALL.into_iter().zip(["direct", "pooled"]) {
         servers.migrated(database).await;
         let (mut archive, cluster) = servers.entered(route, database).await;
         let mut before = begin();
@@ -139,7 +139,7 @@ async fn the_writer_makes_the_partitions_that_its_rows_need() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_batch_that_does_not_follow_from_its_marks_is_never_sent() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(servers) = Servers::start(dir.path()) else { return };
+    let servers = Servers::start(dir.path());
     let database = servers.migrated("archive").await;
     let (mut archive, cluster) = servers.entered(Route::Direct, database).await;
     let (rows, after) = batch(&begin(), 1, vec![vec![vote(1, 1, 2), vote(2, 1, 2)]]);

@@ -5,8 +5,7 @@
 //! nothing else. The copy is mounted (ext4 replays its journal) and opened: nothing acknowledged may be missing. As a
 //! control, the same test without the log's fsyncs must lose something.
 //!
-//! Needs root, loop devices and mkfs.xfs with reflink; elsewhere it says SKIPPED and why. The binary runs itself:
-//! `power_cut writer DIR ACKS [no-barrier]` and `power_cut verify DIR ACKS`.
+//! The test runs itself again as the writer and as the verifier, so that a crash of either is only a result.
 
 #![allow(
     clippy::unwrap_used,
@@ -14,8 +13,7 @@
     clippy::panic,
     clippy::print_stdout,
     clippy::disallowed_methods,
-    reason = "a test without a runtime: what it prints is its report, its sleeps choose the moment of the cut and poll \
-              conditions that have a deadline"
+    reason = "a test, whose sleep chooses the moment of the cut"
 )]
 
 mod acks;
@@ -24,9 +22,11 @@ mod mounts;
 mod verify;
 mod writer;
 
+use consigner_testkit::need;
+use consigner_testkit::process::{Process, is_child, this_test};
+use consigner_testkit::wait::eventually;
 use std::path::Path;
-use std::process::{Child, Command, ExitCode, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use acks::Acks;
 use mounts::{Mount, Stage};
@@ -35,8 +35,6 @@ use mounts::{Mount, Stage};
 const RUNS: u32 = 25;
 /// Cuts without barrier; one loss among them is enough to show that a loss is seen.
 const PLANTED_RUNS: u32 = 4;
-/// How long a writer may take to its first acknowledgement, and a verification to its end.
-const DEADLINE: Duration = Duration::from_secs(180);
 
 /// The outcome of a cut.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -46,62 +44,47 @@ enum Cut {
     Refused,
 }
 
-fn main() -> ExitCode {
-    let args: Vec<String> = std::env::args().skip(1).collect();
-    let args: Vec<&str> = args.iter().map(String::as_str).collect();
-    match args.as_slice() {
-        ["writer", dir, acks] => writer::run(Path::new(dir), Path::new(acks), true),
-        ["writer", dir, acks, "no-barrier"] => writer::run(Path::new(dir), Path::new(acks), false),
-        ["verify", dir, acks] => verify::run(Path::new(dir), Path::new(acks)),
-        _ => test(),
+#[test]
+#[ignore = "needs root, loop devices and mkfs.xfs"]
+fn a_power_cut_loses_nothing_that_was_acknowledged() {
+    if is_child() {
+        return play_role();
     }
+    let stage = Stage::build().unwrap_or_else(|reason| need::missing("mounts", reason));
+
+    for run in 0..RUNS {
+        assert_eq!(cut(&stage, run, true), Cut::Clean, "run {run}");
+    }
+
+    let is_noticed = (0..PLANTED_RUNS).any(|run| cut(&stage, run, false) != Cut::Clean);
+    assert!(is_noticed, "the missing barrier was not noticed, so the clean runs prove nothing");
 }
 
-fn test() -> ExitCode {
-    let stage = match Stage::build() {
-        Ok(stage) => stage,
-        Err(reason) => {
-            println!("test power_cut ... SKIPPED: {reason}");
-            return ExitCode::SUCCESS;
-        }
-    };
-    let begun = Instant::now();
-    let cuts: Vec<Cut> = (0..RUNS).map(|run| cut(&stage, run, true)).collect();
-    let count = |cuts: &[Cut], kind| cuts.iter().filter(|cut| **cut == kind).count();
-    let report = |what: &str, cuts: &[Cut]| {
-        let (clean, lost, refused) = (count(cuts, Cut::Clean), count(cuts, Cut::Lost), count(cuts, Cut::Refused));
-        println!("power_cut, {what}: clean={clean} lost_acknowledged={lost} refused={refused} of {}", cuts.len());
-    };
-    report("as shipped", &cuts);
-    let planted: Vec<Cut> = (0..PLANTED_RUNS).map(|run| cut(&stage, run, false)).collect();
-    report("barrier removed", &planted);
-    println!("power_cut: {:.1} s", begun.elapsed().as_secs_f32());
-    let good = cuts.iter().all(|cut| *cut == Cut::Clean);
-    let caught = planted.iter().any(|cut| *cut != Cut::Clean);
-    if good && caught {
-        println!("test power_cut ... ok");
-        return ExitCode::SUCCESS;
+/// Starts a child that runs [`play_role`].
+fn start_role(role: &str, dir: &Path, acks: &Path) -> Process {
+    Process(this_test().env("ROLE", role).env("DIR", dir).env("ACKS", acks).spawn().unwrap())
+}
+
+fn play_role() {
+    let [role, dir, acks] = ["ROLE", "DIR", "ACKS"].map(|name| std::env::var(name).unwrap());
+    match role.as_str() {
+        "writer" => writer::run(dir.as_ref(), acks.as_ref(), true),
+        "writer without barrier" => writer::run(dir.as_ref(), acks.as_ref(), false),
+        "verifier" => std::process::exit(verify::run(dir.as_ref(), acks.as_ref())),
+        other => panic!("unknown role {other}"),
     }
-    if !good {
-        println!("test power_cut ... FAILED: something acknowledged was lost");
-    }
-    if !caught {
-        println!("test power_cut ... FAILED: the missing barrier was not noticed, so the clean runs prove nothing");
-    }
-    ExitCode::FAILURE
 }
 
 /// One run: write, cut, mount the copy, verify.
 fn cut(stage: &Stage, run: u32, barrier: bool) -> Cut {
     let acks = stage.acks();
     stage.fresh();
-    let mut writer = Running::start(&stage.data(), &acks, barrier);
-    let begun = Instant::now();
-    while Acks::read(&acks).log.is_none() {
-        assert!(begun.elapsed() < DEADLINE, "the writer acknowledged nothing");
-        assert!(writer.0.try_wait().unwrap().is_none(), "the writer ended");
-        std::thread::sleep(Duration::from_millis(5));
-    }
+    let mut writer = start_role(if barrier { "writer" } else { "writer without barrier" }, &stage.data(), &acks);
+    eventually("the first acknowledgement", || {
+        assert!(writer.try_wait().unwrap().is_none(), "the writer ended");
+        Acks::read(&acks).log
+    });
+
     // Varies the moment of the cut between runs.
     std::thread::sleep(Duration::from_millis(150 + u64::from(run) * 211 % 700));
     // Copy the acknowledgements first: everything in them must be in the image.
@@ -119,45 +102,9 @@ fn cut(stage: &Stage, run: u32, barrier: bool) -> Cut {
 }
 
 fn verify(dir: &Path, acks: &Path) -> Cut {
-    let mut child = this_binary().arg("verify").arg(dir).arg(acks).stderr(Stdio::null()).spawn().unwrap();
-    let begun = Instant::now();
-    loop {
-        match child.try_wait().unwrap().map(|status| status.code()) {
-            Some(Some(0)) => return Cut::Clean,
-            Some(Some(1)) => return Cut::Lost,
-            Some(_) => return Cut::Refused,
-            None if begun.elapsed() > DEADLINE => {
-                child.kill().unwrap();
-                child.wait().unwrap();
-                println!("the verification did not end");
-                return Cut::Refused;
-            }
-            None => std::thread::sleep(Duration::from_millis(5)),
-        }
-    }
-}
-
-fn this_binary() -> Command {
-    Command::new(std::env::current_exe().unwrap())
-}
-
-/// A writer, killed when dropped.
-struct Running(Child);
-
-impl Running {
-    fn start(dir: &Path, acks: &Path, barrier: bool) -> Running {
-        let mut command = this_binary();
-        command.arg("writer").arg(dir).arg(acks);
-        if !barrier {
-            command.arg("no-barrier");
-        }
-        Running(command.spawn().unwrap())
-    }
-}
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
+    match start_role("verifier", dir, acks).ended() {
+        Some(0) => Cut::Clean,
+        Some(1) => Cut::Lost,
+        _ => Cut::Refused,
     }
 }

@@ -1,9 +1,10 @@
 //! Mounts an XFS in a loop image and an ext4 image on it, and unmounts both even if the test fails.
 
+use consigner_testkit::process::command;
 use std::ffi::OsStr;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::Stdio;
 
 use tempfile::TempDir;
 
@@ -110,7 +111,7 @@ fn sparse(path: &Path, bytes: u64) -> Result<PathBuf, String> {
 }
 
 fn run<S: AsRef<OsStr>>(program: &str, args: impl IntoIterator<Item = S>) -> Result<(), String> {
-    let output = Command::new(program).args(args).stdin(Stdio::null()).output();
+    let output = command(program).args(args).stdin(Stdio::null()).output();
     let output = output.map_err(|error| format!("{program}: {error}"))?;
     if output.status.success() {
         return Ok(());

@@ -2,7 +2,6 @@
 //! Ends with 0 (all there), 1 (something acknowledged is missing), or anything else (does not open).
 
 use std::path::Path;
-use std::process::ExitCode;
 use std::sync::Arc;
 
 use consigner_storage::{DataDir, Opened, RealDisk, StartFacts, StateStore, Wal, WalOptions, check_start};
@@ -10,17 +9,17 @@ use consigner_storage::{DataDir, Opened, RealDisk, StartFacts, StateStore, Wal, 
 use crate::acks::Acks;
 use crate::writer::{ME, payload, position, row, snapshot_body};
 
-pub fn run(dir: &Path, acks: &Path) -> ExitCode {
+pub fn run(dir: &Path, acks: &Path) -> i32 {
     let acks = Acks::read(acks);
     match verify(dir, &acks) {
-        Ok(missing) if missing.is_empty() => ExitCode::SUCCESS,
+        Ok(missing) if missing.is_empty() => 0,
         Ok(missing) => {
             println!("lost: {}", missing.join("; "));
-            ExitCode::from(1)
+            1
         }
         Err(refused) => {
             println!("refused: {refused}");
-            ExitCode::from(2)
+            2
         }
     }
 }

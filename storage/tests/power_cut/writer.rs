@@ -2,7 +2,6 @@
 //! thing once it was acknowledged. Runs until it is killed.
 
 use std::path::Path;
-use std::process::ExitCode;
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
@@ -18,7 +17,7 @@ const SEGMENT_BYTES: u64 = 256 * 1024;
 /// Entries in flight together.
 const GROUP: u64 = 5;
 
-pub fn run(dir: &Path, acks: &Path, barrier: bool) -> ExitCode {
+pub fn run(dir: &Path, acks: &Path, barrier: bool) {
     let data = DataDir::open(Arc::new(RealDisk), dir, ME).unwrap();
     let disk: Arc<dyn Disk> = if barrier { Arc::new(RealDisk) } else { Arc::new(NoBarrier) };
     let options = WalOptions { segment_bytes: SEGMENT_BYTES, ..WalOptions::default() };
@@ -49,7 +48,6 @@ pub fn run(dir: &Path, acks: &Path, barrier: bool) -> ExitCode {
             acks.note("purged", index);
         }
     }
-    ExitCode::SUCCESS
 }
 
 /// Appends a group as separate calls; each is noted by the writer thread when it is acknowledged.

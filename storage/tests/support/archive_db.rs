@@ -1,7 +1,8 @@
-//! The way to an archive in the test's Postgres; other crates' tests include this file beside that of the server.
+//! The way to an archive in the test's Postgres; other crates' tests include this file, as the test kit
+//! cannot depend on `storage`.
 
-use super::postgres::Postgres;
 use consigner_storage::archive::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
+use consigner_testkit::postgres::Postgres;
 use std::time::Duration;
 
 /// Straight, with everything as it should be.

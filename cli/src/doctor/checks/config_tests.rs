@@ -11,7 +11,7 @@ use consigner_keys::FileUser;
 use consigner_node::config::keyholder::Measurements;
 use consigner_node::config::{Config, Origin, Settings, keys};
 use consigner_node::user::User;
-use rcgen::{CertificateParams, DnType, KeyPair};
+use consigner_testkit::pki::{Leaf, Subject};
 use std::fs::{File, Permissions};
 use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
 use std::time::{Duration, SystemTime};
@@ -257,10 +257,8 @@ fn literal_credentials_are_counted_by_kind() {
 fn shared_authorities_and_wrong_names_count() {
     let dir = tempfile::tempdir().unwrap();
     for name in ["a", "b"] {
-        let mut params = CertificateParams::new([format!("{name}.example")]).unwrap();
-        params.distinguished_name.push(DnType::CommonName, name);
-        let certificate = params.self_signed(&KeyPair::generate().unwrap()).unwrap();
-        std::fs::write(dir.path().join(name), certificate.pem()).unwrap();
+        let leaf = Leaf::self_signed(&Subject::named(name).dns(&format!("{name}.example")), |_| {});
+        std::fs::write(dir.path().join(name), leaf.cert).unwrap();
     }
     let base = "node.name=b peer.advertise=b.example:1 api.advertise-url=https://a.example \
                 api.tls.cert=@a api.tls.key=@k api.tls.client-ca=@a peer.tls.cert=@b peer.tls.key=@k peer.tls.ca=@b";

@@ -2,14 +2,14 @@
 //! certificates, its tables or the leader; and signing never waits for it.
 #![cfg(feature = "postgres")]
 
-use crate::common;
-use crate::postgres;
+use consigner_testkit::postgres;
+use consigner_testkit::wait::eventually;
 mod site;
 
 use crate::common::output;
-use crate::pgbouncer::PgBouncer;
-use crate::postgres::{Postgres, ServerCertificate, WRITER};
 use consigner_api::wire::{MembershipChange, TransferLeader, path};
+use consigner_testkit::pgbouncer::PgBouncer;
+use consigner_testkit::postgres::{Postgres, ServerCertificate, WRITER};
 use serde_json::{Value, json};
 use site::Site;
 use std::collections::BTreeSet;
@@ -17,7 +17,7 @@ use std::collections::BTreeSet;
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn rows_stand_once_whatever_happens_to_the_database() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(postgres) = Postgres::start(dir.path()) else { return };
+    let postgres = Postgres::start(dir.path());
     let mut site = Site::start(&postgres, &postgres.url(WRITER, postgres.archive("archive")), "require").await;
 
     // Before there are tables, and while they are another cluster's.
@@ -42,12 +42,11 @@ async fn rows_stand_once_whatever_happens_to_the_database() {
     lost_database(&mut site, &postgres).await;
 
     let pooler = PgBouncer::start(&postgres, WRITER);
-    if let Some(pooler) = &pooler {
-        site.restart_with(&pooler.url("archive"), "prefer").await;
-        site.sign(2).await;
-        site.archived().await;
-        site.verified().await;
-    }
+
+    site.restart_with(&pooler.url("archive"), "prefer").await;
+    site.sign(2).await;
+    site.archived().await;
+    site.verified().await;
     let standby = postgres.standby();
     failover(&mut site, &postgres, &standby).await;
     drop(site);
@@ -169,7 +168,7 @@ async fn failover(site: &mut Site<'_>, primary: &Postgres, standby: &Postgres) {
     assert_eq!(votes(), site.signed() - 4, "three that were confirmed are lost, one waits");
     standby.promote();
     site.until_status_says("rows were written again").await;
-    common::eventually("every vote", site::DEADLINE, || (votes() == site.signed()).then_some(()));
+    eventually("every vote", || (votes() == site.signed()).then_some(()));
     let config = site.dir().join("node1/config.yaml");
     let (code, stdout, stderr) =
         output(&["archive", "verify", "--config", config.to_str().unwrap(), "--dir", site.text()]);

@@ -1,13 +1,16 @@
 //! A development cluster that archives to the test's Postgres, with helpers to query both.
 
 use crate::archive_db::archive_db;
-use crate::common::{Dev, START, STOP, attestation, deployment, free_base_port, mainnet, output};
-use crate::postgres::{OWNER, PASSWORD, Postgres, READER, WRITER};
+use crate::common::{START, STOP, attestation, deployment, mainnet, output, start_dev};
 use consigner_api::client::ClusterClient;
 use consigner_devnet::faults;
 use consigner_devnet::signing::{Chain, Signed, public_keys, sign};
 use consigner_rules::PublicKey;
 use consigner_storage::archive::{Archive, Roles, migrate, verify};
+use consigner_testkit::cluster::Dev;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::postgres::{OWNER, PASSWORD, Postgres, READER, WRITER};
+use consigner_testkit::wait::Deadline;
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::os::unix::fs::PermissionsExt as _;
@@ -35,10 +38,10 @@ impl<'p> Site<'p> {
         let dir = tempfile::tempdir().unwrap();
         secret(&postgres.path("archive-password"), PASSWORD);
         let overlay = overlay(postgres, dir.path(), url, binding);
-        let port = free_base_port(3).to_string();
+        let port = reserve_nodes(3).to_string();
         let arguments = ["--base-port", &port, "--validators", "1", "--config-overlay", overlay.to_str().unwrap()];
         let cluster = dir.path().join("cluster");
-        let mut dev = Dev::start(&cluster, &arguments);
+        let mut dev = start_dev(&cluster, &arguments);
         dev.until_ready();
         let keys = public_keys(&deployment(&cluster).signer(2).unwrap().following(true)).await.unwrap();
         Self { postgres, dir, dev, chain: mainnet(), key: keys[0], signed: 0 }
@@ -49,7 +52,7 @@ impl<'p> Site<'p> {
         self.dev.signal(Signal::TERM);
         assert_eq!(self.dev.ended(STOP).code(), Some(0), "{:#?}", self.dev.printed);
         let overlay = overlay(self.postgres, self.dir.path(), url, binding);
-        self.dev = Dev::start(&self.dir(), &["--config-overlay", overlay.to_str().unwrap()]);
+        self.dev = start_dev(&self.dir(), &["--config-overlay", overlay.to_str().unwrap()]);
         self.dev.until_ready();
     }
 
@@ -94,14 +97,13 @@ impl<'p> Site<'p> {
 
     /// Waits until `consigner archive status` succeeds and prints this text.
     pub async fn until_status_says(&self, text: &str) {
-        let until = Instant::now() + DEADLINE;
+        let deadline = Deadline::default();
         loop {
             let (code, stdout, stderr) = output(&["archive", "status", "--dir", self.text()]);
             if code == 0 && stdout.contains(text) {
                 return;
             }
-            assert!(Instant::now() < until, "no {text:?}: {stdout}{stderr}");
-            tokio::time::sleep(Duration::from_millis(200)).await;
+            deadline.pause(format!("no {text:?}: {stdout}{stderr}")).await;
         }
     }
 
@@ -111,7 +113,7 @@ impl<'p> Site<'p> {
 
     /// `GET /admin/v1/archive` of the leader.
     pub async fn view(&self) -> Value {
-        let until = Instant::now() + START;
+        let deadline = Deadline::default();
         loop {
             let admin = self.admin();
             for endpoint in admin.endpoints() {
@@ -121,8 +123,7 @@ impl<'p> Site<'p> {
                     return view;
                 }
             }
-            assert!(Instant::now() < until, "no leader");
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            deadline.pause("no leader").await;
         }
     }
 
@@ -132,7 +133,7 @@ impl<'p> Site<'p> {
 
     /// Waits until the leader reports why it does not export.
     pub async fn paused(&self, class: &str, reason: &str) {
-        let until = Instant::now() + DEADLINE;
+        let deadline = Deadline::default();
         loop {
             let status = self.status().await;
             let text = status["trouble"]["reason"].as_str().unwrap_or_default();
@@ -140,14 +141,13 @@ impl<'p> Site<'p> {
                 assert_eq!(status["state"], "paused");
                 return;
             }
-            assert!(Instant::now() < until, "no trouble {class} with {reason:?}: {status:#}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            deadline.pause(format!("no trouble {class} with {reason:?}: {status:#}")).await;
         }
     }
 
     /// Waits until everything that was signed is in the database, once, and the cluster agrees.
     pub async fn archived(&self) {
-        let until = Instant::now() + DEADLINE;
+        let deadline = Deadline::default();
         loop {
             // The database is read first: rows arrive there before the exporter reports them, and before the cursor
             // moves.
@@ -159,8 +159,7 @@ impl<'p> Site<'p> {
                 return;
             }
             let found = self.found();
-            assert!(Instant::now() < until, "{found:?} of {} attestations are there: {view:#}", self.signed);
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            deadline.pause(format!("{found:?} of {} attestations are there: {view:#}", self.signed)).await;
         }
     }
 
@@ -205,7 +204,7 @@ impl<'p> Site<'p> {
     pub async fn verified(&self) {
         let mut archive = self.connect(READER).await;
         let lineages = archive.clusters().await.unwrap();
-        let until = Instant::now() + DEADLINE;
+        let deadline = Deadline::default();
         // Nodes anchor their audit logs at any time, so head and cursor can move between the two reads.
         loop {
             let report = verify(&mut archive, &lineages[0], None, |_, _| ()).await.unwrap();
@@ -216,14 +215,13 @@ impl<'p> Site<'p> {
                 assert_eq!(head.chain.to_string(), view["mark"]["chain"], "{view:#}");
                 return;
             }
-            assert!(Instant::now() < until, "the archive ends at {head:?}: {view:#}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            deadline.pause(format!("the archive ends at {head:?}: {view:#}")).await;
         }
     }
 
     /// `POST /admin/v1/archive/backfill` at the leader: status and body.
     pub async fn backfill(&self, accept_gap: bool) -> (u16, String) {
-        let until = Instant::now() + START;
+        let deadline = Deadline::default();
         loop {
             for endpoint in self.admin().endpoints() {
                 let body = json!({ "accept_gap": accept_gap }).to_string();
@@ -234,8 +232,7 @@ impl<'p> Site<'p> {
                     return (answer.response.status.as_u16(), text);
                 }
             }
-            assert!(Instant::now() < until, "no leader fills it");
-            tokio::time::sleep(Duration::from_millis(50)).await;
+            deadline.pause("no leader fills it").await;
         }
     }
 

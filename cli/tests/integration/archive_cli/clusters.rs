@@ -2,12 +2,12 @@
 
 use super::{DEADLINE, archive, archive_json, interchange, targets};
 use crate::archive_db::archive_db;
-use crate::postgres::{OWNER, Postgres, READER, WRITER};
 use consigner_rules::archive::{ArchiveCursor, archive_rows};
 use consigner_rules::command::ClusterIdentity;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{AgreedDuty, Change, PublicKey, Root};
 use consigner_storage::archive::{Roles, migrate};
+use consigner_testkit::postgres::{OWNER, Postgres, READER, WRITER};
 use serde_json::Value;
 use std::path::Path;
 
@@ -76,7 +76,7 @@ fn export(postgres: &Postgres, database: &str, to: &Path, more: &[&str], expecte
 #[test]
 fn clusters_that_follow_each_other_are_exported_and_let_in_together() {
     let dir = tempfile::tempdir().unwrap();
-    let Some(postgres) = Postgres::start(dir.path()) else { return };
+    let postgres = Postgres::start(dir.path());
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let to = dir.path().join("export.json");
     let first = identity(0x51);

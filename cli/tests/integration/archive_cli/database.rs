@@ -1,12 +1,14 @@
 //! Runs docs/ARCHIVE.md step by step, then checks its commands. All steps share one cluster and one Postgres.
 
-use super::{DEADLINE, archive, archive_json, interchange, sign_steps, targets};
-use crate::common::{Dev, eventually, free_base_port, output};
-use crate::postgres::Postgres;
+use super::{archive, archive_json, interchange, sign_steps, targets};
+use crate::common::{output, start_dev};
 use consigner_rules::PublicKey;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::postgres::Postgres;
+use consigner_testkit::process::command;
+use consigner_testkit::wait::eventually;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
-use std::process::Command;
 
 const ROLES: [&str; 3] = ["archive_owner", "archive_writer", "archive_reader"];
 
@@ -25,7 +27,7 @@ struct Place {
 }
 
 impl Place {
-    fn new() -> Option<Self> {
+    fn new() -> Self {
         let work = tempfile::tempdir().unwrap();
         let (database, place) = (work.path().join("pg"), work.path().join("place"));
         std::fs::create_dir(&database).unwrap();
@@ -33,7 +35,7 @@ impl Place {
         // The server's user must be able to reach its directory.
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(work.path(), open).unwrap();
-        let postgres = Postgres::start(&database)?;
+        let postgres = Postgres::start(&database);
         std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_consigner"), place.join("bin/consigner")).unwrap();
         for role in ROLES {
             postgres.issue(role, role);
@@ -42,7 +44,7 @@ impl Place {
             }
         }
         std::fs::copy(postgres.path("ca.pem"), place.join("db-ca.pem")).unwrap();
-        Some(Self { work, postgres })
+        Self { work, postgres }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -60,7 +62,7 @@ impl Place {
     /// Runs one step and returns its output.
     fn step(&self, name: &str) -> String {
         let path = format!("{}:{}", self.text("bin"), std::env::var("PATH").unwrap());
-        let mut command = Command::new("sh");
+        let mut command = command("/bin/sh");
         command.args(["-eu", "-c", &script(name)]).current_dir(self.path("")).env("PATH", path);
         command.env("DB", self.address()).env("PGHOST", self.postgres.path("data")).env("PGUSER", "postgres");
         let done = command.env("PGPORT", self.postgres.port.to_string()).output().unwrap();
@@ -96,10 +98,10 @@ impl Place {
     fn until_archived(&self, votes: usize) {
         let (dev, reader) = (self.dev(), self.reader());
         let show = Self::on_reader(&reader, &["show"], &["--kind", "attestation", "--since", "1d", "--json"]);
-        eventually("votes in the archive", DEADLINE, || (archive(&show).1.lines().count() == votes).then_some(()));
+        eventually("votes in the archive", || (archive(&show).1.lines().count() == votes).then_some(()));
         let head = self.postgres.sql("consigner", "SELECT max(last_index) FROM consigner.batches");
         let head: u64 = head.trim().parse().unwrap();
-        eventually("an archive that has everything", DEADLINE, || {
+        eventually("an archive that has everything", || {
             let (exit, stdout, _) = archive(&["status", "--dir", &dev, "--json"]);
             let status: Value = serde_json::from_str(&stdout).ok()?;
             let nodes = status["nodes"].as_array()?;
@@ -115,16 +117,16 @@ impl Place {
 
 #[test]
 fn the_archive_as_its_document_sets_it_up() {
-    let Some(place) = Place::new() else { return };
+    let place = Place::new();
     for step in ["roles", "migrate", "configure"] {
         place.step(step);
     }
     // The nodes must keep no copy, or the test could not show what is read from the database and lost with it.
     let section = std::fs::read_to_string(place.path("archive.yaml")).unwrap();
     std::fs::write(place.path("archive.yaml"), section + "    keep-confirmed-hours: 0\n").unwrap();
-    let (port, dev_dir, overlay) = (free_base_port(3).to_string(), place.path("dev"), place.text("archive.yaml"));
+    let (port, dev_dir, overlay) = (reserve_nodes(3).to_string(), place.path("dev"), place.text("archive.yaml"));
     let arguments = ["--base-port", &port, "--validators", "2", "--config-overlay", &overlay];
-    let mut dev = Dev::start(&dev_dir, &arguments);
+    let mut dev = start_dev(&dev_dir, &arguments);
     dev.until_ready();
     until_rules_3(&place.dev());
     let key = sign_steps(&dev_dir, 1..=4);
@@ -144,7 +146,7 @@ fn the_archive_as_its_document_sets_it_up() {
 
 /// A new cluster starts with older rules, under which rows do not name the node that was asked.
 fn until_rules_3(dev: &str) {
-    eventually("rules that name the node", DEADLINE, || {
+    eventually("rules that name the node", || {
         let (_, stdout, _) = output(&["cluster", "status", "--dir", dev, "--json"]);
         let status: Value = serde_json::from_str(&stdout).ok()?;
         let nodes = status["nodes"].as_array()?;
@@ -246,7 +248,7 @@ fn dropped(place: &Place, key: PublicKey) {
     sign_steps(&place.path("dev"), 5..=5);
     place.postgres.sql("postgres", "CREATE DATABASE consigner OWNER archive_owner");
     place.step("migrate");
-    eventually("a word about what is missing", DEADLINE, || {
+    eventually("a word about what is missing", || {
         let (exit, stdout, _) = archive(&["status", "--dir", &dev]);
         (exit == 0 && stdout.contains("GAP: the rows of the log indexes 1 to")).then_some(())
     });

@@ -1,7 +1,7 @@
 //! A node's own archive: read beside the running node, and after its stop.
 
 use super::{archive, archive_json, interchange, sign_steps, targets};
-use crate::common::{Dev, END, deployment, free_base_port};
+use crate::common::{END, deployment, start_dev};
 use consigner_raft::Member;
 use consigner_raft::restore::{NewNode, Source, write};
 use consigner_rules::command::{ClusterIdentity, Floor};
@@ -11,10 +11,11 @@ use consigner_rules::{CommandBatch, PublicKey, State};
 use consigner_storage::backup::Restored;
 use consigner_storage::outbox::SpillLimits;
 use consigner_storage::{Outbox, StateStore, identity_of};
+use consigner_testkit::need;
+use consigner_testkit::ports::reserve_nodes;
 use serde_json::Value;
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::process::Command;
 use std::sync::Arc;
 
 /// Makes segments of all rows of a stopped node: a node does so from 50,000 rows on.
@@ -40,9 +41,9 @@ fn rows(data_dir: &str) -> usize {
 #[test]
 fn a_node_is_its_own_archive() {
     let work = tempfile::tempdir().unwrap();
-    let (dir, port) = (work.path().join("dev"), free_base_port(1).to_string());
+    let (dir, port) = (work.path().join("dev"), reserve_nodes(1).to_string());
     let arguments = ["--nodes", "1", "--base-port", &port, "--validators", "2"];
-    let mut dev = Dev::start(&dir, &arguments);
+    let mut dev = start_dev(&dir, &arguments);
     dev.until_ready();
     let key = sign_steps(&dir, 1..=3);
     let data = deployment(&dir).nodes[0].data_dir.clone();
@@ -67,7 +68,7 @@ fn a_node_is_its_own_archive() {
     lost_in_part(&data, work.path(), key, newest);
     restored(&data, work.path(), key, newest);
 
-    let mut dev = Dev::start(&dir, &arguments);
+    let mut dev = start_dev(&dir, &arguments);
     dev.until_ready();
     sign_steps(&dir, 4..=4);
     assert_eq!(rows(data_dir), 3, "the fourth is in the store of the running node");
@@ -95,7 +96,7 @@ fn exported(data_dir: &Path, key: PublicKey, expected: i32) -> (Value, BTreeSet<
 fn lost_in_part(data: &Path, work: &Path, key: PublicKey, newest: u64) {
     let copy_without = |part: &str| {
         let copy = work.join(format!("without-{part}"));
-        assert!(Command::new("cp").arg("-r").arg(data).arg(&copy).status().unwrap().success());
+        assert!(need::command("cp").arg("-r").arg(data).arg(&copy).status().unwrap().success());
         std::fs::remove_dir_all(copy.join(part)).unwrap();
         copy
     };

@@ -6,17 +6,19 @@ mod moves;
 #[cfg(feature = "postgres")]
 mod web3signer;
 
-use crate::common::{Dev, attestation, consigner, deployment, free_base_port, mainnet, patiently};
+use crate::common::{attestation, consigner, deployment, mainnet, patiently, start_dev};
 use consigner_devnet::signing::{Signed, public_keys};
 use consigner_rules::interchange::Interchange;
+use consigner_testkit::cluster::Dev;
+use consigner_testkit::ports::reserve_nodes;
 use serde_json::{Value, json};
 use std::path::Path;
 use std::process::Stdio;
 
 /// A cluster of one node with the development validators.
 fn dev(dir: &Path) -> Dev {
-    let port = free_base_port(1).to_string();
-    let mut dev = Dev::start(dir, &["--nodes", "1", "--base-port", &port, "--validators", "3"]);
+    let port = reserve_nodes(1).to_string();
+    let mut dev = start_dev(dir, &["--nodes", "1", "--base-port", &port, "--validators", "3"]);
     dev.until_ready();
     dev
 }

@@ -4,13 +4,13 @@
 use super::dev;
 use super::web3signer::{DATABASE, SCHEMA};
 use crate::common::{START, attestation, consigner, deployment, mainnet, patiently};
-use crate::postgres::{PASSWORD, Postgres, ROLE};
 use consigner_api::client::ClusterClient;
 use consigner_devnet::signing::{Chain, Signed};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{Kdf, Keystore, Password};
 use consigner_rules::PublicKey;
+use consigner_testkit::postgres::{PASSWORD, Postgres, ROLE};
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader};
 use std::os::unix::fs::PermissionsExt as _;
@@ -200,7 +200,7 @@ async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
     let dir = tempfile::tempdir().unwrap();
     let files = tempfile::tempdir().unwrap();
     let server = tempfile::tempdir().unwrap();
-    let Some(postgres) = Postgres::start(server.path()) else { return };
+    let postgres = Postgres::start(server.path());
     let _dev = dev(dir.path());
     let site = Arc::new(Site::new(dir.path(), files.path(), postgres));
     let source: Vec<&str> = site.source.iter().map(String::as_str).collect();

@@ -3,9 +3,9 @@
 
 use super::{assert_schema, dev, history, json_of};
 use crate::common::{attestation, deployment, mainnet, patiently};
-use crate::postgres::{PASSWORD, Postgres, ROLE};
 use consigner_devnet::signing::{Signed, public_keys};
 use consigner_rules::PublicKey;
+use consigner_testkit::postgres::{PASSWORD, Postgres, ROLE};
 use std::collections::BTreeMap;
 use std::path::Path;
 
@@ -134,7 +134,7 @@ fn fill(postgres: &Postgres, keys: &[PublicKey], root: &str, epoch: u64) {
 async fn a_thousand_validators_move_over_in_one_command() {
     let (dir, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (dir, files) = (dir.path(), files.path());
-    let Some(postgres) = Postgres::start(files) else { return };
+    let postgres = Postgres::start(files);
     let _dev = dev(dir);
     let (chain, signer) = (mainnet(), deployment(dir).signer(1).unwrap().following(true));
     let keys = public_keys(&signer).await.unwrap();

@@ -1,7 +1,8 @@
 //! What `consigner init` writes, and what it refuses.
 
-use super::site::{Site, assert_says, ended, installed, objections};
+use super::site::{Site, assert_says, ended, objections};
 use consigner_node::certs::{Authority, Key, Validity};
+use consigner_testkit::need;
 use std::process::Command;
 
 const INIT: &str = "init --to cluster --network hoodi";
@@ -48,9 +49,7 @@ fn secrets_are_private_and_each_ca_signs_one_group() {
         assert!(!is_key || copies == 1, "{name} is in two places");
     }
     assert_eq!(site.read("cluster/node1/sealing.key"), site.read("cluster/node3/sealing.key"));
-    if installed("openssl").is_none() {
-        return;
-    }
+    need::program("openssl");
     let script = "cd cluster
         for ca in nodes clients admins; do
             for cert in node1/tls/node1-*.pem clients/validator/cert.pem admin/cert.pem haproxy/consigner/health.pem; do

@@ -1,10 +1,10 @@
 //! The commands of docs/INSTALL.md as they stand, on four machines made of namespaces.
 
-use super::site::{Site, VARIABLES, ended, installed, objections};
+use super::site::{Site, VARIABLES, ended, objections};
 use consigner_devnet::signing::{Chain, Duty};
 use consigner_rules::Network;
+use consigner_testkit::need;
 use std::path::Path;
-use std::process::Command;
 
 const MANUAL: &str = include_str!("../../../../docs/INSTALL.md");
 
@@ -29,13 +29,13 @@ fn ten_commands_are_enough() {
 
 #[test]
 fn the_manual_leads_to_a_signature_through_haproxy() {
-    if ["haproxy", "curl", "ip", "unshare", "nsenter", "setpriv"].map(installed).contains(&None) {
-        return;
+    for program in ["haproxy", "curl", "ip", "unshare", "nsenter", "setpriv"] {
+        need::program(program);
     }
     let namespaces = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
-    let is_allowed = Command::new("unshare").args(namespaces).arg("true").output().unwrap().status.success();
+    let is_allowed = need::command("unshare").args(namespaces).arg("true").output().unwrap().status.success();
     if !is_allowed {
-        return consigner_base::output::line("SKIPPED: namespaces need root");
+        need::missing("namespaces", "run the full suite as root");
     }
     let site = Site::new();
     site.write("password.txt", "a password for the test");
@@ -60,7 +60,7 @@ fn the_manual_leads_to_a_signature_through_haproxy() {
     site.write("script", &script);
 
     let source = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut machines = Command::new("timeout");
+    let mut machines = need::command("timeout");
     machines
         .args(["-s", "KILL", "300", "unshare"])
         .args(namespaces)

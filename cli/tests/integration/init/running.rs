@@ -1,9 +1,11 @@
 //! Real nodes on the folders of `consigner init`.
 
-use super::site::{PROFILE, Site, assert_says, ended, installed};
-use crate::common::{START, eventually};
+use super::site::{PROFILE, Site, assert_says, ended};
+use crate::common::START;
+use consigner_testkit::need;
+use consigner_testkit::process::command;
+use consigner_testkit::wait::eventually;
 use http::StatusCode;
-use std::process::Command;
 
 const IMPORT: &str = "keys import --web3signer-config keys";
 
@@ -37,10 +39,9 @@ async fn a_cluster_is_formed_once_and_a_lost_node_is_replaced() {
     assert_says(&site.ends(1, &format!("cluster init {PROFILE}")), &["already belongs to an initialised cluster"]);
     assert_says(&site.ends(1, &format!("{form} --member 9,node9,127.0.0.1:1")), &["node9", "is not among them"]);
     ended(0, site.command(IMPORT).env("CONSIGNER_PROFILE", "cluster/admin/profile.yaml"));
-    if let Some(haproxy) = installed("haproxy") {
-        site.spawn("haproxy", Command::new(haproxy).arg("-f").arg(site.path("cluster/haproxy/haproxy.cfg")));
-        site.assert_signs("validator", &site.host(5)).await;
-    }
+    let haproxy = need::program("haproxy");
+    site.spawn("haproxy", command(haproxy).arg("-f").arg(site.path("cluster/haproxy/haproxy.cfg")));
+    site.assert_signs("validator", &site.host(5)).await;
 
     site.kill("node1");
     site.shell("rm -r cluster/node1/data");
@@ -82,14 +83,12 @@ fn wait_for(site: &Site, host: &str) {
         [("CA", "ca"), ("CERT", "cert"), ("KEY", "key")]
             .map(|(variable, file)| (format!("CONSIGNER_{variable}"), format!("cluster/admin/{file}.pem"))),
     );
-    eventually("an answer", START, || (!status.output().unwrap().stdout.is_empty()).then_some(()));
+    eventually("an answer", || (!status.output().unwrap().stdout.is_empty()).then_some(()));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_node_serves_renewed_certificates() {
-    if installed("openssl").is_none() {
-        return;
-    }
+    need::program("openssl");
     let site = formed_alone("--days 20", |_| ());
     let host = site.host(1);
     let before = site.files("cluster");
@@ -105,7 +104,7 @@ async fn a_running_node_serves_renewed_certificates() {
     assert_ne!(site.shell(serial), first_serial);
     let shown = format!("openssl s_client -connect {host} </dev/null 2>/dev/null | openssl x509 || true");
     let renewed = site.read("cluster/node1/tls/node1-api.pem");
-    eventually("the new certificate", START, || (site.shell(&shown) == renewed).then_some(()));
+    eventually("the new certificate", || (site.shell(&shown) == renewed).then_some(()));
     site.assert_signs("validator", &host).await;
 
     let as_client = site.client("clients/validator", &host).probe("/admin/v1/cluster/status", START).await;
@@ -116,9 +115,7 @@ async fn a_running_node_serves_renewed_certificates() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_operators_own_ca_signs_the_requests() {
-    if installed("openssl").is_none() {
-        return;
-    }
+    need::program("openssl");
     let site = formed_alone("--requests", |site| {
         assert_says(&site.ends(2, "config check --config cluster/node1/consigner.yaml"), &["node1-api.pem"]);
         assert_says(&site.ends(2, "init collect --dir cluster"), &["ca/nodes.pem"]);

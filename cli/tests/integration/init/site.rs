@@ -1,16 +1,20 @@
 //! A working directory for `consigner init`, and nodes that run from its folders.
 
-use crate::common::{START, consigner, free_base_port, mainnet, patiently, until};
+use crate::common::{consigner, mainnet, patiently};
 use consigner_api::client::ClusterClient;
 use consigner_base::pem;
 use consigner_devnet::signing::{Duty, Signed, public_keys};
 use consigner_net::ClientTls;
 use consigner_net::tls::CertificateInfo;
+use consigner_testkit::need;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
+use consigner_testkit::wait::until;
 use std::collections::BTreeMap;
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
-use std::process::{Child, Command};
+use std::path::PathBuf;
+use std::process::Command;
 
 pub const PROFILE: &str = "--profile cluster/admin/profile.yaml";
 
@@ -25,14 +29,14 @@ pub const VARIABLES: [(&str, &str); 6] = [
 ];
 
 pub struct Site {
-    processes: BTreeMap<String, Child>,
+    processes: BTreeMap<String, Process>,
     dir: tempfile::TempDir,
     base_port: u16,
 }
 
 impl Site {
     pub fn new() -> Self {
-        Self { processes: BTreeMap::new(), dir: tempfile::tempdir().unwrap(), base_port: free_base_port(5) }
+        Self { processes: BTreeMap::new(), dir: tempfile::tempdir().unwrap(), base_port: reserve_nodes(5) }
     }
 
     pub fn path(&self, file: &str) -> PathBuf {
@@ -70,12 +74,12 @@ impl Site {
 
     #[track_caller]
     pub fn shell(&self, script: &str) -> String {
-        ended(0, Command::new("bash").args(["-euc", script]).current_dir(&self.dir))
+        ended(0, need::command("bash").args(["-euc", script]).current_dir(&self.dir))
     }
 
     pub fn spawn(&mut self, name: &str, command: &mut Command) {
         let log = File::create(self.path(&format!("{name}.log"))).unwrap();
-        let child = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().unwrap();
+        let child = command.stdout(log.try_clone().unwrap()).stderr(log).spawn().map(Process).unwrap();
         assert!(self.processes.insert(name.to_owned(), child).is_none(), "{name} runs twice");
     }
 
@@ -97,7 +101,7 @@ impl Site {
 
     pub async fn assert_signs(&self, client: &str, host: &str) {
         let client = self.client(&format!("clients/{client}"), host);
-        until("a key", START, async || public_keys(&client).await.is_ok_and(|keys| !keys.is_empty())).await;
+        until("a key", async || public_keys(&client).await.is_ok_and(|keys| !keys.is_empty())).await;
         let chain = mainnet();
         let duty = Duty { public_key: public_keys(&client).await.unwrap()[0], body: chain.randao(1) };
         let answer = patiently(&client, &duty).await;
@@ -119,15 +123,6 @@ impl Site {
     }
 }
 
-impl Drop for Site {
-    fn drop(&mut self) {
-        for child in self.processes.values_mut() {
-            let _ended = child.kill();
-            let _reaped = child.wait();
-        }
-    }
-}
-
 #[track_caller]
 pub fn ended(code: i32, command: &mut Command) -> String {
     let output = command.output().unwrap();
@@ -141,17 +136,6 @@ pub fn assert_says(said: &str, parts: &[&str]) {
     for part in parts {
         assert!(said.contains(part), "{part:?} is not in: {said}");
     }
-}
-
-/// The program, or `None` after saying that the test is skipped.
-pub fn installed(program: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let dirs = std::env::split_paths(&path).chain([Path::new("/usr/sbin").to_owned()]);
-    let found = dirs.map(|dir| dir.join(program)).find(|file| file.is_file());
-    if found.is_none() {
-        consigner_base::output::line(&format!("SKIPPED: {program} is not installed"));
-    }
-    found
 }
 
 /// The checks in `doctor --json` that warn or fail, but for those of the machine.

@@ -3,7 +3,7 @@
 mod balancers;
 mod site;
 
-use crate::common::{START, consigner, mainnet, output, patiently, until};
+use crate::common::{START, consigner, mainnet, output, patiently};
 use balancers::ByRequest;
 use consigner_api::client::{CallError, keyholder, keys};
 use consigner_api::wire::{Data, KeyStatus, ParcelText, path};
@@ -12,6 +12,7 @@ use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_keys::keyholder::{Parcel, ParcelKey, Recipient};
 use consigner_rules::interchange::Interchange;
+use consigner_testkit::wait::until;
 use serde_json::{Value, json};
 use site::{APART, IMAGE, SIGNER, Site, WITHIN};
 use std::ops::Range;
@@ -205,7 +206,7 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
     assert_eq!(plain[0].status, "imported");
 
     site.start_keyholder(1, None).await;
-    until("closed keys", START, async || keys::list(&client).await.unwrap().iter().all(|key| !key.open)).await;
+    until("closed keys", async || keys::list(&client).await.unwrap().iter().all(|key| !key.open)).await;
     let (code, _, said) = unlock(&site, "other.key", &["--unattested"]);
     assert!(code == 1 && said.contains("nothing was sent: the key file is master key"), "{said}");
     let (code, _, said) = unlock(&site, "sealing.key", &["--unattested"]);

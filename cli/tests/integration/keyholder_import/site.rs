@@ -1,6 +1,6 @@
 //! Nodes and their keyholders as processes, with the test device in place of an enclave's.
 
-use crate::common::{START, consigner, eventually, free_base_port, output, until};
+use crate::common::{consigner, output};
 use consigner_api::client::{ClusterClient, keyholder};
 use consigner_devnet::deployment::{Deployment, NodeEntry};
 use consigner_keyholder::attestation::Pcr;
@@ -8,9 +8,14 @@ use consigner_keyholder::test_nsm::{Serving, TestNsm, TestRoot};
 use consigner_keys::{LocalSealer, MasterKey, SecretKey};
 use consigner_node::certs::{ADMIN_NAME, CertificateDir};
 use consigner_node::files;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
+use consigner_testkit::settings::with_test_defaults;
+use consigner_testkit::wait::eventually;
+use consigner_testkit::wait::until;
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
-use std::process::{Child, Stdio};
+use std::process::Stdio;
 
 pub const IMAGE: Pcr = [0xa0; 48];
 pub const SIGNER: Pcr = [0xa8; 48];
@@ -18,15 +23,6 @@ pub const SIGNER: Pcr = [0xa8; 48];
 /// What a node's `keys` are: in a keyholder that gets its key file from the operator, or in the node itself.
 pub const APART: &str = "{keyholder: {address: ./keyholder.sock}}";
 pub const WITHIN: &str = "{sealer: {local: {key-file: ../sealing.key}}}";
-
-struct Process(Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ended = self.0.kill();
-        let _reaped = self.0.wait();
-    }
-}
 
 pub struct Site {
     nodes: Vec<Process>,
@@ -42,7 +38,7 @@ impl Site {
         let count = u16::try_from(keys.len()).unwrap();
         let work = tempfile::tempdir().unwrap();
         let root = TestRoot::new().unwrap();
-        let mut site = Self { nodes: Vec::new(), keyholders: BTreeMap::new(), root, port: free_base_port(count), work };
+        let mut site = Self { nodes: Vec::new(), keyholders: BTreeMap::new(), root, port: reserve_nodes(count), work };
         site.certificates().ensure(["node1", "node2", "node3"].into_iter()).unwrap();
         for name in ["sealing.key", "other.key"] {
             LocalSealer::create_key_file(site.path(name).as_ref()).unwrap();
@@ -64,7 +60,7 @@ impl Site {
              peer: {{listen: '{}', tls: {{{tls}, ca: ../certs/ca.pem}}}}\nmetrics: {{enabled: false}}\nkeys: {keys}\n{}",
             self.address(id, 0),
             self.address(id, 1),
-            crate::common::TEST_OVERLAY
+            with_test_defaults("")
         );
         let config = self.write(&format!("node{id}/config.yaml"), &config);
         let log = std::fs::File::create(self.path(&format!("node{id}/log"))).unwrap();
@@ -77,7 +73,7 @@ impl Site {
     pub async fn initialise(&self) {
         let ids = (1..).take(self.nodes.len());
         for id in ids.clone() {
-            until("a node that answers", START, async || keyholder::show(&self.client(id)).await.is_ok()).await;
+            until("a node that answers", async || keyholder::show(&self.client(id)).await.is_ok()).await;
         }
         let members: Vec<String> = ids.map(|id| format!("--member={id},node{id},{}", self.address(id, 1))).collect();
         let arguments: Vec<&str> = ["cluster", "init"].into_iter().chain(members.iter().map(String::as_str)).collect();
@@ -85,7 +81,7 @@ impl Site {
         assert_eq!(code, 0, "{said}");
         for id in (1..).take(self.nodes.len()) {
             let client = self.client(id);
-            until("a member", START, async || consigner_api::client::keys::list(&client).await.is_ok()).await;
+            until("a member", async || consigner_api::client::keys::list(&client).await.is_ok()).await;
         }
     }
 
@@ -113,7 +109,7 @@ impl Site {
     async fn until_connected(&self, id: u16, is_wanted: bool) {
         let client = self.client(id);
         let is_connected = async || Some(keyholder::show(&client).await.ok()?.report?.identity.is_some());
-        until("a change of the keyholder", START, async || is_connected().await == Some(is_wanted)).await;
+        until("a change of the keyholder", async || is_connected().await == Some(is_wanted)).await;
     }
 
     pub fn path(&self, name: &str) -> String {
@@ -173,7 +169,7 @@ impl Site {
     pub fn audit_with(&self, id: u16, words: &str) -> String {
         let config = self.path(&format!("node{id}/config.yaml"));
         let read = || Some(output(&["audit", "show", "--config", &config, "--json"]).1);
-        eventually("a line in the audit", START, || read().filter(|text| text.contains(words)))
+        eventually("a line in the audit", || read().filter(|text| text.contains(words)))
     }
 
     fn certificates(&self) -> CertificateDir {

@@ -1,7 +1,8 @@
 //! Tests that configuration and flags reach Azure and GCP. Their protocols are tested in `keys`.
 
 use super::{Files, reloaded, secret, until_held};
-use crate::common::{Dev, consigner, deployment, free_base_port};
+use crate::common::{consigner, deployment, start_dev_with};
+use consigner_testkit::ports::reserve_nodes;
 use serde_json::json;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpListener;
@@ -51,9 +52,9 @@ async fn a_node_and_the_import_read_azure_and_gcp() {
         "gcp-secrets": {"enabled": true, "project-id": "p", "endpoint": address},
     });
     let overlay = files.write("overlay.yaml", &format!("keys: {{source: {sources}}}\n"));
-    let port = free_base_port(1).to_string();
+    let port = reserve_nodes(1).to_string();
     let arguments = ["--nodes", "1", "--base-port", &port, "--validators", "0", "--config-overlay", &overlay];
-    let mut dev = Dev::start_in(work.path(), &arguments, &variables);
+    let mut dev = start_dev_with(work.path(), &arguments, &variables);
     dev.until_ready();
     let deployment = deployment(work.path());
     let signer = deployment.signer(1).unwrap();

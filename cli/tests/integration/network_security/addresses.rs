@@ -1,10 +1,12 @@
 //! Address lists, and a layer-4 balancer that passes on the client's address.
 
-use super::site::{Site, TIMEOUT, apply, ran, tool, until, upcheck};
-use crate::common::eventually;
+use super::site::{Site, TIMEOUT, apply, ran, upcheck};
+use consigner_testkit::need;
+use consigner_testkit::process::command;
+use consigner_testkit::server::Server;
+use consigner_testkit::wait::until;
 use http::StatusCode;
 use std::net::SocketAddr;
-use std::process::{Child, Command, Stdio};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::{TcpSocket, TcpStream};
 
@@ -82,35 +84,17 @@ async fn a_policy_narrows_each_listener_by_what_is_served_there_also_after_a_res
     }
 }
 
-/// A balancer in front of the API port, which connects from 127.0.0.3.
-struct Balancer {
-    process: Child,
-    port: u16,
-}
-
-impl Balancer {
-    fn start(haproxy: &std::path::Path, site: &Site) -> Self {
-        let port = site.port(5);
-        let config = format!(
-            "defaults\n  mode tcp\n  timeout connect 10s\n  timeout client 60s\n  timeout server 60s\n\
+/// Starts a balancer in front of the API port, which connects from 127.0.0.3.
+fn start_balancer(haproxy: &std::path::Path, site: &Site) -> Server {
+    let port = site.port(5);
+    let config = format!(
+        "defaults\n  mode tcp\n  timeout connect 10s\n  timeout client 60s\n  timeout server 60s\n\
              frontend in\n  bind 127.0.0.1:{port}\n  default_backend nodes\n\
              backend nodes\n  server node1 {} send-proxy-v2 source 127.0.0.3\n",
-            site.api()
-        );
-        let file = site.write("haproxy.cfg", config);
-        let mut command = Command::new(haproxy);
-        command.arg("-db").arg("-f").arg(file).stdin(Stdio::null()).stdout(Stdio::null());
-        let balancer = Self { process: command.spawn().unwrap(), port };
-        eventually("the balancer", TIMEOUT, || std::net::TcpStream::connect(("127.0.0.1", port)).ok());
-        balancer
-    }
-}
-
-impl Drop for Balancer {
-    fn drop(&mut self) {
-        let _gone = self.process.kill();
-        let _reaped = self.process.wait();
-    }
+        site.api()
+    );
+    let file = site.write("haproxy.cfg", config);
+    Server::start(command(haproxy).arg("-db").arg("-f").arg(file), port)
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -124,11 +108,9 @@ async fn behind_a_balancer_it_is_the_client_that_counts() {
     assert!(is_closed_at_once("127.0.0.3", &api, b"\x16\x03\x01").await, "a balancer without a header");
     assert!(is_closed_at_once("127.0.0.4", &api, header).await, "a header from somebody else");
 
-    let (Some(haproxy), Some(curl)) = (tool("haproxy", "PROXY v2"), tool("curl", "a client behind the balancer"))
-    else {
-        return;
-    };
-    let balancer = Balancer::start(&haproxy, &site);
+    let haproxy = need::program("haproxy");
+    let curl = need::program("curl");
+    let balancer = start_balancer(&haproxy, &site);
     assert_eq!(upcheck(&site.client(&client, balancer.port)).await, Some(StatusCode::OK));
     // As somebody who may not administrate, from two addresses: one that is allowed, one that is not.
     let url = format!("https://127.0.0.1:{}/admin/v1/cluster/status", balancer.port);

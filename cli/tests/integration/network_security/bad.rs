@@ -1,7 +1,8 @@
 //! Configurations that stop the start, each with file, key and reason.
 
-use super::site::{Site, ran, tool};
+use super::site::{Site, ran};
 use crate::common::output;
+use consigner_testkit::need;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::PathBuf;
 
@@ -121,7 +122,7 @@ fn a_bad_file_stops_the_start_with_its_key_and_the_reason() {
 
 #[test]
 fn a_wrong_password_stops_the_start_and_is_not_repeated() {
-    let Some(openssl) = tool("openssl", "the password of a PKCS#12 file") else { return };
+    let openssl = need::program("openssl");
     let place = Place::new();
     let (cert, key) = (place.site.certificates().cert("node1"), place.site.certificates().key("node1"));
     let file = place.site.path("store.p12");

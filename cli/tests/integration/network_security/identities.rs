@@ -1,7 +1,9 @@
 //! A listener's certificate, its known clients, and its TLS versions.
 
-use super::site::{Authority, CALL, Site, ran, tool, until, upcheck};
+use super::site::{Authority, CALL, Site, ran, upcheck};
 use consigner_net::ClientTls;
+use consigner_testkit::need;
+use consigner_testkit::wait::until;
 use http::{Method, StatusCode};
 use std::path::Path;
 
@@ -29,7 +31,7 @@ fn key_store(openssl: &Path, site: &Site) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_key_store_and_known_clients_as_web3signer_has_them() {
-    let Some(openssl) = tool("openssl", "PKCS#12 and known clients") else { return };
+    let openssl = need::program("openssl");
     let mut site = Site::new();
     key_store(&openssl, &site);
     site.write("password", format!("{PASSWORD}\n"));
@@ -88,7 +90,7 @@ async fn administrators_have_a_ca_of_their_own_and_clients_speak_tls_1_3_only() 
     assert_eq!(status_of_cluster(&site, &guest).await, forbidden, "the CA is not enough");
     assert_eq!(upcheck(&site.api_client(&site.identity("client"))).await, Some(StatusCode::OK));
 
-    let Some(openssl) = tool("openssl", "versions of TLS") else { return };
+    let openssl = need::program("openssl");
     let identity = site.identity("client");
     let speaks = |version: &str| {
         let (address, cert, key) = (site.api(), text(&identity.cert), text(&identity.key));

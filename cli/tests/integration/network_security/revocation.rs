@@ -1,12 +1,16 @@
 //! Revocation lists that change while a node runs.
 
-use super::site::{Authority, Site, TIMEOUT, tool, until, upcheck};
-use crate::common::eventually;
+use super::site::{Authority, Site, upcheck};
 use consigner_net::ClientTls;
+use consigner_testkit::need;
+use consigner_testkit::process::Process;
+use consigner_testkit::process::command;
+use consigner_testkit::wait::eventually;
+use consigner_testkit::wait::until;
 use http::StatusCode;
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::path::Path;
-use std::process::{Child, Command, Stdio};
+use std::process::Stdio;
 use std::time::Instant;
 
 const OVERLAY: &str = "api: {clients: [dev-client, vc-1], tls: {crl: [../clients.crl]}}\n\
@@ -22,11 +26,8 @@ async fn a_client_that_is_revoked_is_out_at_once_and_its_connection_closed() {
     site.start(OVERLAY);
     let client = site.api_client(&identity);
     assert_eq!(upcheck(&client).await, Some(StatusCode::OK));
-    let mut held = tool("openssl", "an open connection of a revoked client").map(|openssl| {
-        let mut held = hold(&openssl, &site.api(), &identity);
-        answered(&mut held);
-        held
-    });
+    let mut held = hold(&need::program("openssl"), &site.api(), &identity);
+    answered(&mut held);
 
     site.write("clients.crl", "no list at all");
     let bad = ["TLS files not reloaded", "clients.crl"];
@@ -41,11 +42,10 @@ async fn a_client_that_is_revoked_is_out_at_once_and_its_connection_closed() {
     eprintln!("a revoked client was out after {:?}", begun.elapsed());
     // The new list applies to new connections at once; open ones are checked just afterwards.
     until("its kept connection is closed, too", async || upcheck(&client).await.is_none()).await;
-    if let Some(held) = &mut held {
-        let ended = || held.try_wait().unwrap();
-        eventually("the end of the open connection", TIMEOUT, ended);
-        eprintln!("its open connection was closed after {:?}", begun.elapsed());
-    }
+
+    let ended = || held.try_wait().unwrap();
+    eventually("the end of the open connection", ended);
+    eprintln!("its open connection was closed after {:?}", begun.elapsed());
     let audited = ["audit", "connection", "refused", "vc-1", "api"];
     until("the refusal is audited", async || !site.lines_with(&audited).is_empty()).await;
     let other = site.identity("client");
@@ -54,16 +54,17 @@ async fn a_client_that_is_revoked_is_out_at_once_and_its_connection_closed() {
 }
 
 /// A TLS connection that stays open, after one request.
-fn hold(openssl: &Path, address: &str, identity: &ClientTls) -> Child {
-    let mut command = Command::new(openssl);
+fn hold(openssl: &Path, address: &str, identity: &ClientTls) -> Process {
+    let mut command = command(openssl);
     command.args(["s_client", "-quiet", "-ign_eof", "-servername", "localhost", "-connect", address]);
     command.arg("-cert").arg(&identity.cert).arg("-key").arg(&identity.key).arg("-CAfile").arg(&identity.ca);
-    let mut held = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let mut held =
+        command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null()).spawn().map(Process).unwrap();
     held.stdin.as_mut().unwrap().write_all(b"GET /upcheck HTTP/1.1\r\nHost: localhost\r\n\r\n").unwrap();
     held
 }
 
-fn answered(held: &mut Child) {
+fn answered(held: &mut Process) {
     let mut line = String::new();
     BufReader::new(held.stdout.as_mut().unwrap()).read_line(&mut line).unwrap();
     assert!(line.starts_with("HTTP/1.1 200"), "{line}");

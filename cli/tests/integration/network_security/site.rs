@@ -1,17 +1,18 @@
 //! A cluster of one with a configuration of the test's own, and certificates for it.
 
-use crate::common::{self, Dev, STOP, deployment, free_base_port};
+use crate::common::{STOP, deployment, start_dev};
 use bytes::Bytes;
 use consigner_api::client::ClusterClient;
 use consigner_devnet::deployment::Deployment;
 use consigner_net::ClientTls;
 use consigner_node::certs::CertificateDir;
+use consigner_testkit::cluster::Dev;
+use consigner_testkit::pki::{self, Identity, Subject};
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::command;
 use http::header::CONTENT_TYPE;
 use http::{HeaderValue, Method, StatusCode};
-use rcgen::{
-    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose, IsCa,
-    Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, SerialNumber, date_time_ymd,
-};
+use rcgen::{CertificateParams, ExtendedKeyUsagePurpose};
 use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::os::unix::fs::OpenOptionsExt as _;
@@ -34,7 +35,7 @@ pub struct Site {
 impl Site {
     /// Creates the certificates, but starts nothing.
     pub fn new() -> Self {
-        let site = Self { work: tempfile::tempdir().unwrap(), base_port: free_base_port(1), dev: None };
+        let site = Self { work: tempfile::tempdir().unwrap(), base_port: reserve_nodes(1), dev: None };
         site.certificates().ensure(["node1"].into_iter()).unwrap();
         site
     }
@@ -70,7 +71,7 @@ impl Site {
         let arguments = ["--nodes", "1", "--base-port", &port, "--validators", "1", "--config-overlay"];
         let mut arguments = arguments.to_vec();
         arguments.push(overlay.to_str().unwrap());
-        let mut dev = Dev::start(self.work.path(), &arguments);
+        let mut dev = start_dev(self.work.path(), &arguments);
         dev.until_ready();
         self.dev = Some(dev);
     }
@@ -152,14 +153,9 @@ pub async fn apply(admin: &ClusterClient, policy: &str) -> (StatusCode, Value) {
     post(admin, "/admin/v1/policy/apply", &json!({"policy": policy})).await
 }
 
-/// Waits until the condition holds.
-pub async fn until(what: &str, look: impl AsyncFnMut() -> bool) {
-    common::until(what, TIMEOUT, look).await;
-}
-
 /// A CA of a test.
 pub struct Authority {
-    issuer: Issuer<'static, KeyPair>,
+    issuer: pki::Authority,
     /// What clients of a node must trust: the CA of its own certificate.
     servers_ca: PathBuf,
     dir: PathBuf,
@@ -168,18 +164,16 @@ pub struct Authority {
 impl Authority {
     /// The CA of `dev`, by its key.
     pub fn of_dev(site: &Site) -> Self {
-        let pem = std::fs::read_to_string(site.certificates().key("ca")).unwrap();
-        let params = authority("Consigner development CA");
-        let issuer = Issuer::new(params, KeyPair::from_pem(&pem).unwrap());
+        let issuer = pki::Authority::open("Consigner development CA", &site.certificates().key("ca"));
         Self { issuer, servers_ca: site.certificates().cert("ca"), dir: site.path("certs") }
     }
 
     /// Another one, whose certificate is `certs/NAME.pem`.
     pub fn new(site: &Site, name: &str) -> Self {
-        let (params, key) = (authority(name), KeyPair::generate().unwrap());
         let dir = site.path("certs");
-        std::fs::write(dir.join(format!("{name}.pem")), params.self_signed(&key).unwrap().pem()).unwrap();
-        Self { issuer: Issuer::new(params, key), servers_ca: site.certificates().cert("ca"), dir }
+        let issuer = pki::Authority::new(name);
+        issuer.write(&dir, name);
+        Self { issuer, servers_ca: site.certificates().cert("ca"), dir }
     }
 
     /// A client's certificate with this serial number, in files of this stem.
@@ -192,65 +186,19 @@ impl Authority {
 
     /// A certificate for every use and no host, unless `change` says otherwise.
     pub fn issue(&self, stem: &str, name: &str, change: impl FnOnce(&mut CertificateParams)) -> ClientTls {
-        let mut params = CertificateParams::new(Vec::<String>::new()).unwrap();
-        params.distinguished_name = rcgen::DistinguishedName::new();
-        params.distinguished_name.push(DnType::CommonName, name);
-        params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
-        change(&mut params);
-        let key = KeyPair::generate().unwrap();
-        let file = |end: &str| self.dir.join(format!("{stem}{end}.pem"));
-        std::fs::write(file(""), params.signed_by(&key, &self.issuer).unwrap().pem()).unwrap();
-        std::fs::write(file("-key"), key.serialize_pem()).unwrap();
-        ClientTls { cert: file(""), key: file("-key"), ca: self.servers_ca.clone() }
+        let Identity { cert, key } = self.issuer.issue_with(&Subject::named(name), change).write(&self.dir, stem);
+        ClientTls { cert, key, ca: self.servers_ca.clone() }
     }
 
     /// A list that revokes these, as PEM.
     pub fn revoked(&self, serials: &[u64]) -> String {
-        let begin = date_time_ymd(2020, 1, 1);
-        let revoked_certs = serials.iter().map(|serial| RevokedCertParams {
-            serial_number: SerialNumber::from(*serial),
-            revocation_time: begin,
-            reason_code: None,
-            invalidity_date: None,
-        });
-        let params = CertificateRevocationListParams {
-            this_update: begin,
-            next_update: date_time_ymd(2400, 1, 1),
-            crl_number: SerialNumber::from(1),
-            issuing_distribution_point: None,
-            revoked_certs: revoked_certs.collect(),
-            key_identifier_method: KeyIdMethod::Sha256,
-        };
-        params.signed_by(&self.issuer).unwrap().pem().unwrap()
+        self.issuer.revoked(serials)
     }
-}
-
-fn authority(name: &str) -> CertificateParams {
-    let mut params = CertificateParams::new(Vec::<String>::new()).unwrap();
-    params.distinguished_name = rcgen::DistinguishedName::new();
-    params.distinguished_name.push(DnType::CommonName, name);
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
-    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
-    params.not_before = date_time_ymd(2020, 1, 1);
-    params.not_after = date_time_ymd(2049, 12, 31);
-    params
-}
-
-/// Finds an external program. If it is missing, prints what is skipped and returns `None`.
-#[expect(clippy::print_stderr, reason = "what is skipped must be seen")]
-pub fn tool(program: &str, what: &str) -> Option<PathBuf> {
-    let path = std::env::var_os("PATH").unwrap_or_default();
-    let beside = [PathBuf::from("/usr/sbin"), PathBuf::from("/sbin")];
-    let found = std::env::split_paths(&path).chain(beside).map(|dir| dir.join(program)).find(|file| file.is_file());
-    if found.is_none() {
-        eprintln!("SKIPPED: {what}: no {program} on this machine");
-    }
-    found
 }
 
 /// Runs an external program; returns whether it succeeded, stdout and stderr.
 pub fn ran(program: &Path, arguments: &[&str]) -> (bool, String, String) {
-    let output = std::process::Command::new(program).args(arguments).stdin(std::process::Stdio::null()).output();
+    let output = command(program).args(arguments).stdin(std::process::Stdio::null()).output();
     let output = output.unwrap();
     let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
     (output.status.success(), text(output.stdout), text(output.stderr))

@@ -1,8 +1,9 @@
 //! `run`, `config check` and `doctor` agree about a start, and `run` gives up only on permanent problems.
 
 use super::bad::{CONFIG, Place};
-use super::site::{Authority, Site, ran, tool};
+use super::site::{Authority, Site, ran};
 use crate::common::output;
+use consigner_testkit::need;
 use rcgen::ExtendedKeyUsagePurpose::{ClientAuth, ServerAuth};
 use rcgen::{CertificateParams, SanType, date_time_ymd};
 use serde_json::Value;
@@ -183,7 +184,7 @@ fn what_the_user_of_the_node_cannot_read_is_said() {
 
 #[test]
 fn a_certificate_of_version_1_is_called_so() {
-    let Some(openssl) = tool("openssl", "a certificate of X.509 version 1") else { return };
+    let openssl = need::program("openssl");
     let place = Place::new();
     let path = |name: &str| place.site.path(name).display().to_string();
     let request = path("old.csr");

@@ -1,9 +1,11 @@
 //! Listeners for clients with tokens and for administrators, and the key manager's token while it changes.
 
-use super::site::{CALL, Site, apply, post, ran, tool, until};
+use super::site::{CALL, Site, apply, post, ran};
 use bytes::Bytes;
 use consigner_api::client::ClusterClient;
 use consigner_net::ClientTls;
+use consigner_testkit::need;
+use consigner_testkit::wait::until;
 use http::header::AUTHORIZATION;
 use http::{HeaderValue, Method, StatusCode};
 use serde_json::json;
@@ -49,7 +51,7 @@ async fn a_token_in_the_url_signs_through_its_own_listener_and_nowhere_else() {
     assert_eq!(made, StatusCode::OK, "{answer}");
     let token = answer["token"].as_str().unwrap();
 
-    let Some(curl) = tool("curl", "a token in a URL") else { return };
+    let curl = need::program("curl");
     let ca = site.identity("client").ca;
     let keys = |credentials: &str, port: u16| {
         let url = format!("https://{credentials}127.0.0.1:{port}/api/v1/eth2/publicKeys");

@@ -1,11 +1,14 @@
 //! Headless Chromium, driven through the DevTools protocol on a pipe.
 
-use crate::common::{START, eventually};
+use crate::common::START;
+use consigner_testkit::need;
+use consigner_testkit::process::command;
+use consigner_testkit::wait::eventually;
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
-use std::process::{Child, Command, Stdio};
+use std::process::{Child, Stdio};
 use std::sync::mpsc::{Receiver, channel};
 
 const FLAGS: [&str; 12] = [
@@ -39,15 +42,11 @@ pub struct Browser {
 }
 
 impl Browser {
-    /// `None` if there is no Chromium on the `PATH`.
-    pub fn start() -> Option<Self> {
-        let folders: Vec<_> = std::env::split_paths(&std::env::var_os("PATH")?).collect();
-        let mut candidates = ["chromium", "chromium-browser", "google-chrome"]
-            .into_iter()
-            .flat_map(|name| folders.iter().map(move |folder| folder.join(name)));
-        let program = candidates.find(|file| file.is_file())?;
+    pub fn start() -> Self {
+        let found = ["chromium", "chromium-browser", "google-chrome"].into_iter().find_map(need::find_program);
+        let program = need::require("chromium", found, "it is not on PATH; .ci/install installs it");
         let profile = tempfile::tempdir().unwrap();
-        let mut command = Command::new("sh");
+        let mut command = command("/bin/sh");
         // Chromium reads commands from descriptor 3 and answers on 4.
         command.args(["-c", r#"exec "$0" "$@" 3<&0 4>&1 </dev/null >/dev/null 2>&1"#]).arg(program);
         command.arg(format!("--user-data-dir={}", profile.path().display()));
@@ -68,7 +67,7 @@ impl Browser {
             browser.call(&format!("{domain}.enable"), json!({}));
         }
         browser.call("Page.setLifecycleEventsEnabled", json!({"enabled": true}));
-        Some(browser)
+        browser
     }
 
     pub fn call(&mut self, method: &str, params: Value) -> Value {
@@ -102,7 +101,7 @@ impl Browser {
 
     /// Waits until an element has this text, without loading the page again.
     pub fn until_text(&mut self, selector: &str, expected: &str) {
-        eventually(&format!("{selector}: {expected}"), START, || self.text(selector).contains(expected).then_some(()));
+        eventually(&format!("{selector}: {expected}"), || self.text(selector).contains(expected).then_some(()));
     }
 
     /// Loads a page, and forgets what happened before.

@@ -3,12 +3,15 @@
 mod browser;
 mod forwarder;
 
-use crate::common::{Dev, START, consigner, deployment, eventually, free_base_port, mainnet, patiently};
+use crate::common::{START, consigner, deployment, mainnet, patiently, start_dev};
 use base64::Engine as _;
 use browser::Browser;
 use consigner_base::time::now_ms;
 use consigner_devnet::dev::signal_pid;
 use consigner_devnet::signing::{Duty, Signed, Vote, public_keys};
+use consigner_testkit::cluster::Dev;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::wait::eventually;
 use forwarder::Forwarder;
 use rustix::process::Signal;
 use serde_json::{Value, json};
@@ -45,9 +48,9 @@ struct Site {
 impl Site {
     fn start(nodes: u16, validators: u16) -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let port = free_base_port(nodes);
+        let port = reserve_nodes(nodes);
         let arguments = format!("--nodes {nodes} --validators {validators} --base-port {port}");
-        let mut dev = Dev::start(dir.path(), &arguments.split(' ').collect::<Vec<_>>());
+        let mut dev = start_dev(dir.path(), &arguments.split(' ').collect::<Vec<_>>());
         dev.until_ready();
         let runtime = Runtime::new().unwrap();
         let cluster = deployment(dir.path());
@@ -79,7 +82,7 @@ impl Site {
         let signer = cluster.signer(1).unwrap();
         let chain = mainnet();
         let body = chain.attestation(&Vote { slot: chain.first_slot(epoch), source: epoch - 1, target: epoch, head });
-        let keys = eventually("the keys", START, || self.runtime.block_on(public_keys(&signer)).ok());
+        let keys = eventually("the keys", || self.runtime.block_on(public_keys(&signer)).ok());
         let vote = |(public_key, url): (_, &String)| {
             self.runtime.block_on(patiently(&signer.only(url), &Duty { public_key, body: body.clone() }))
         };
@@ -159,10 +162,8 @@ fn check_layout(browser: &mut Browser, state: &str) {
 }
 
 #[test]
-#[expect(clippy::print_stderr, reason = "a skipped test says so")]
 fn the_page_tells_in_every_state_whether_everything_is_signing() {
-    let Some(mut browser) = Browser::start() else { return eprintln!("SKIPPED: no chromium on the PATH") };
-    let browser = &mut browser;
+    let browser = &mut Browser::start();
     let mut site = Site::start(3, 6);
     let epoch = mainnet().network().epoch_at_time(now_ms()).unwrap();
     assert!(site.attest(epoch, 1).iter().all(|answer| matches!(answer, Signed::Signature(_))));
@@ -188,7 +189,7 @@ fn the_page_tells_in_every_state_whether_everything_is_signing() {
     check_layout(browser, "lost");
     site.thaw();
     browser.eval(BACK_TO_THE_TAB);
-    eventually("the node is back", START, || browser.text("[role=alert]").is_empty().then_some(()));
+    eventually("the node is back", || browser.text("[role=alert]").is_empty().then_some(()));
     assert!(!browser.text("h1").contains("Unknown"));
     drop(site);
 

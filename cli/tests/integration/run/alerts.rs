@@ -1,7 +1,8 @@
 //! The alerting rules of `deploy/prometheus` against the metrics of a node on which nothing has happened yet.
 
 use super::scrape;
-use crate::common::{self, Dev};
+use crate::common::{self, start_dev};
+use consigner_testkit::ports::reserve_nodes;
 use std::path::Path;
 
 /// Every `name` or `name{matchers}` of ours in the rule files.
@@ -26,9 +27,9 @@ async fn every_counter_of_an_alert_is_there_before_its_first_event() {
     let url = format!("postgres://consigner@{}/archive", database.local_addr().unwrap());
     let overlay = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&overlay, format!("archive: {{postgres: {{url: '{url}', insecure-no-tls: true}}}}\n")).unwrap();
-    let port = common::free_base_port(1).to_string();
+    let port = reserve_nodes(1).to_string();
     let overlay = overlay.path().to_str().unwrap();
-    let mut dev = Dev::start(dir.path(), &["--nodes", "1", "--base-port", &port, "--config-overlay", overlay]);
+    let mut dev = start_dev(dir.path(), &["--nodes", "1", "--base-port", &port, "--config-overlay", overlay]);
     dev.until_ready();
     let text = scrape(&common::deployment(dir.path())).await;
 

@@ -1,23 +1,17 @@
 //! What a container or systemd gives a node: probes without a certificate, shared secrets, little memory to lock.
 
 use super::cluster_of_one;
-use crate::common::{self, consigner, eventually, output};
+use crate::common::{self, consigner, output};
 use consigner_devnet::dev::signal_pid;
+use consigner_testkit::need;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
+use consigner_testkit::process::command;
+use consigner_testkit::wait::eventually;
 use rustix::process::Signal;
 use std::io::{Read as _, Write as _};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
-use std::process::{Child, Command};
-
-/// A node that is killed when the test ends.
-pub struct Node(pub Child);
-
-impl Drop for Node {
-    fn drop(&mut self) {
-        let _ended = self.0.kill();
-        let _reaped = self.0.wait();
-    }
-}
 
 pub fn health(config: &Path, flags: &[&str]) -> (i32, String, String) {
     output(&[&["health", "--config", config.to_str().unwrap()], flags].concat())
@@ -36,18 +30,17 @@ fn get(metrics_url: &str, path: &str, host: &str) -> String {
 #[test]
 fn a_node_without_a_quorum_is_live_but_not_ready() {
     let dir = tempfile::tempdir().unwrap();
-    let port = common::free_base_port(3).to_string();
-    let mut dev = common::Dev::start(dir.path(), &["--base-port", &port]);
+    let port = reserve_nodes(3).to_string();
+    let mut dev = common::start_dev(dir.path(), &["--base-port", &port]);
     dev.until_ready();
     let nodes = common::deployment(dir.path()).nodes;
     let url = &nodes[0].metrics_url;
     let config = dir.path().join("node1/config.yaml");
-    let until_health = |code: i32| {
-        eventually("a change of health", common::START, || Some(health(&config, &[])).filter(|said| said.0 == code))
-    };
+    let until_health =
+        |code: i32| eventually("a change of health", || Some(health(&config, &[])).filter(|said| said.0 == code));
     assert_eq!(until_health(0).1, "ready\n");
     // The kubelet sends the pod's address as the host.
-    eventually("a probe", common::START, || get(url, "/ready", "10.1.2.3").starts_with("HTTP/1.1 200").then_some(()));
+    eventually("a probe", || get(url, "/ready", "10.1.2.3").starts_with("HTTP/1.1 200").then_some(()));
     assert!(get(url, "/metrics", "10.1.2.3").starts_with("HTTP/1.1 403"));
 
     nodes[1..].iter().for_each(|node| signal_pid(node.pid, Signal::STOP));
@@ -70,14 +63,14 @@ fn a_node_without_a_quorum_is_live_but_not_ready() {
 fn run_with_memlock(dir: &Path, bytes: usize) -> (String, String) {
     let config = dir.join("node1/config.yaml");
     let log = dir.join("limited.log");
-    let mut command = Command::new("prlimit");
+    let mut command = need::command("prlimit");
     command.arg(format!("--memlock={bytes}"));
     if rustix::process::geteuid().is_root() {
         command.args(["setpriv", "--inh-caps=-ipc_lock", "--bounding-set=-ipc_lock"]);
     }
     command.arg(consigner().get_program()).args(["run", "--config"]).arg(&config);
-    let _node = Node(command.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap());
-    eventually("a ready node", common::START, || (health(&config, &[]).0 == 0).then_some(()));
+    let _node = Process(command.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap());
+    eventually("a ready node", || (health(&config, &[]).0 == 0).then_some(()));
     let metrics = get(&common::deployment(dir).nodes[0].metrics_url, "/metrics", "localhost");
     (metrics, std::fs::read_to_string(&log).unwrap())
 }
@@ -120,18 +113,15 @@ fn credential_acl(uid: u32) -> Vec<u8> {
 }
 
 #[test]
-#[expect(clippy::print_stderr, reason = "a skipped test says so")]
 fn the_sealing_key_may_be_shared_with_the_node_alone() {
     const NODE: u32 = 54321;
-    if !rustix::process::geteuid().is_root() {
-        return eprintln!("SKIPPED: only root can run a node as another user");
-    }
+    need::root();
     let dir = tempfile::tempdir().unwrap();
     cluster_of_one(dir.path());
     // The build directory may be closed to other users.
     let binary = dir.path().join("consigner");
-    assert!(Command::new("cp").arg(consigner().get_program()).arg(&binary).status().unwrap().success());
-    assert!(Command::new("chown").args(["-R", &format!("{NODE}:{NODE}")]).arg(dir.path()).status().unwrap().success());
+    assert!(need::command("cp").arg(consigner().get_program()).arg(&binary).status().unwrap().success());
+    assert!(need::command("chown").args(["-R", &format!("{NODE}:{NODE}")]).arg(dir.path()).status().unwrap().success());
     let key = dir.path().join("sealing.key");
     let share = |group: u32, mode: u32| {
         std::os::unix::fs::chown(&key, Some(0), Some(group)).unwrap();
@@ -139,7 +129,7 @@ fn the_sealing_key_may_be_shared_with_the_node_alone() {
     };
     let check = || {
         use std::os::unix::process::CommandExt as _;
-        let mut command = Command::new(&binary);
+        let mut command = command(&binary);
         command.uid(NODE).gid(NODE).args(["config", "check", "--config"]).arg(dir.path().join("node1/config.yaml"));
         let output = command.output().unwrap();
         (output.status.success(), String::from_utf8(output.stderr).unwrap())
@@ -156,7 +146,7 @@ fn the_sealing_key_may_be_shared_with_the_node_alone() {
     share(0, 0o400);
     let flags = rustix::fs::XattrFlags::empty();
     if let Err(error) = rustix::fs::setxattr(&key, "system.posix_acl_access", &credential_acl(NODE), flags) {
-        return eprintln!("SKIPPED: no access control lists on this file system: {error}");
+        need::missing("acl", format!("this file system has no access control lists: {error}"));
     }
     let (passes, said) = check();
     assert!(passes, "{said}");

@@ -1,13 +1,18 @@
 //! The log of real processes: when nobody reads it, and while a peer is away.
 
-use super::{Process, cluster_of_one, scrape};
-use crate::common::{self, END, START, consigner, eventually, until};
+use super::{cluster_of_one, scrape};
+use crate::common::{self, END, consigner};
 use consigner_api::client::ClusterClient;
 use consigner_devnet::deployment::Deployment;
 use consigner_devnet::dev::signal_pid;
 use consigner_devnet::signing::{Signed, public_keys};
 use consigner_node::config::{LogConfig, LogFormat};
 use consigner_node::serve::logging;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
+use consigner_testkit::process::{is_child, this_test};
+use consigner_testkit::wait::eventually;
+use consigner_testkit::wait::until;
 use http::StatusCode;
 use rustix::process::Signal;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -33,7 +38,7 @@ fn stalled(command: &mut Command) -> (Process, UnixStream) {
 }
 
 async fn until_ready(client: &ClusterClient) {
-    until("a ready node", START, async || client.probe("/ready", END).await == Some(StatusCode::OK)).await;
+    until("a ready node", async || client.probe("/ready", END).await == Some(StatusCode::OK)).await;
 }
 
 async fn signs(client: &ClusterClient, deployment: &Deployment, step: u64) {
@@ -59,7 +64,7 @@ async fn a_node_signs_while_nobody_reads_its_log_and_tells_afterwards_what_it_dr
     until_ready(&signer).await;
     // The line about each answer holds the path.
     let long = format!("/{}", "x".repeat(8_000));
-    until("a full queue", START, async || {
+    until("a full queue", async || {
         for _ in 0..100 {
             signer.probe(&long, END).await;
         }
@@ -87,7 +92,7 @@ async fn a_log_that_nobody_reads_keeps_no_node_and_no_sidecar_from_serving_or_en
     let deployment = common::deployment(dir.path());
     until_ready(&deployment.signer(1).unwrap()).await;
 
-    let listen = format!("127.0.0.1:{}", common::free_base_port(1));
+    let listen = format!("127.0.0.1:{}", reserve_nodes(1));
     let connect = ["connect", "--log-level", "debug", "--deadline", "60s", "--listen", &listen, "--dir"];
     let connect = || stalled(consigner().args(connect).arg(dir.path()));
     let (mut sidecar, _unread) = connect();
@@ -110,14 +115,13 @@ async fn a_log_that_nobody_reads_keeps_no_node_and_no_sidecar_from_serving_or_en
 /// Runs itself as a child: the log and the panic hook belong to a whole process.
 #[test]
 fn a_panic_is_logged_and_a_stalled_log_does_not_hold_its_thread() {
-    const CHILD: &str = "PANIC_IN_A_THREAD";
-    if std::env::var_os(CHILD).is_some() {
+    if is_child() {
         logging::start(&LogConfig { level: "error".to_owned(), format: LogFormat::Json });
         std::thread::spawn(|| panic!("on purpose")).join().unwrap_err();
         return logging::finish();
     }
-    let mut child = Command::new(std::env::current_exe().unwrap());
-    child.args(["--nocapture", "a_panic_is_logged"]).env(CHILD, "1").stdout(Stdio::null());
+    let mut child = this_test();
+    child.stdout(Stdio::null());
     let line: serde_json::Value = serde_json::from_slice(&child.output().unwrap().stderr).unwrap();
     assert!(line["message"].as_str().unwrap().contains("on purpose"), "{line}");
     let (_unread, full) = full_socket();
@@ -136,15 +140,15 @@ impl Drop for Frozen {
 #[test]
 fn a_peer_that_goes_and_returns_is_named_and_failed_calls_are_not_logged() {
     let dir = tempfile::tempdir().unwrap();
-    let port = common::free_base_port(3).to_string();
-    let mut dev = common::Dev::start(dir.path(), &["--nodes", "3", "--validators", "1", "--base-port", &port]);
+    let port = reserve_nodes(3).to_string();
+    let mut dev = common::start_dev(dir.path(), &["--nodes", "3", "--validators", "1", "--base-port", &port]);
     dev.until_ready();
     let logs = || [1, 2].map(|node| std::fs::read_to_string(dir.path().join(format!("node{node}/log"))).unwrap());
     let both_say_last = |words: &str| {
         let says = |log: &String| {
             log.lines().rfind(|line| line.contains("node 3 (node3)")).is_some_and(|line| line.contains(words))
         };
-        eventually(words, START, || logs().iter().all(says).then_some(()));
+        eventually(words, || logs().iter().all(says).then_some(()));
     };
     let frozen = Frozen(common::deployment(dir.path()).nodes[2].pid);
     signal_pid(frozen.0, Signal::STOP);

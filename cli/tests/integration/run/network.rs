@@ -1,11 +1,14 @@
 //! A node with another network than its cluster's: at init, at every start, and when it is added.
 
-use crate::common::{Dev, START, STOP, attestation, consigner, deployment, eventually, free_base_port, output};
+use crate::common::{START, STOP, attestation, consigner, deployment, output, start_dev};
 use crate::common::{mainnet, patiently};
 use consigner_devnet::signing::{Signed, public_keys};
 use consigner_rules::network::Fork;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
+use consigner_testkit::wait::eventually;
+use consigner_testkit::wait::until;
 use std::path::PathBuf;
-use std::process::Child;
 
 const BOTH_NAMES: &str = "network hoodi is not network mainnet";
 
@@ -16,14 +19,7 @@ struct Site {
 }
 
 /// Killed when the test is done with it.
-struct Running(Child, PathBuf);
-
-impl Drop for Running {
-    fn drop(&mut self) {
-        let _ended = self.0.kill();
-        let _reaped = self.0.wait();
-    }
-}
+struct Running(Process, PathBuf);
 
 impl Running {
     fn log(&self) -> String {
@@ -31,7 +27,7 @@ impl Running {
     }
 
     fn ends_with(mut self, code: i32, reason: &str) {
-        let status = eventually("the end of the odd node", START, || self.0.try_wait().unwrap());
+        let status = eventually("the end of the odd node", || self.0.try_wait().unwrap());
         assert!(status.code() == Some(code) && self.log().contains(reason), "{status}: {}", self.log());
     }
 }
@@ -39,8 +35,8 @@ impl Running {
 impl Site {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
-        let port = free_base_port(3);
-        let mut dev = Dev::start(dir.path(), &["--nodes", "3", "--validators", "1", "--base-port", &port.to_string()]);
+        let port = reserve_nodes(3);
+        let mut dev = start_dev(dir.path(), &["--nodes", "3", "--validators", "1", "--base-port", &port.to_string()]);
         dev.until_ready();
         dev.signal(rustix::process::Signal::TERM);
         assert_eq!(dev.ended(STOP).code(), Some(0));
@@ -62,12 +58,12 @@ impl Site {
         let log = self.file(node, "run.log");
         std::fs::write(&config, text.replace("network: mainnet", network)).unwrap();
         let stderr = std::fs::File::create(&log).unwrap();
-        Running(consigner().args(["run", "--config"]).arg(config).stderr(stderr).spawn().unwrap(), log)
+        Running(consigner().args(["run", "--config"]).arg(config).stderr(stderr).spawn().map(Process).unwrap(), log)
     }
 
     fn start(&self, node: u16, network: &str) -> Running {
         let running = self.run(node, network);
-        eventually("the start of a node", START, || running.log().contains("node started").then_some(()));
+        eventually("the start of a node", || running.log().contains("node started").then_some(()));
         running
     }
 
@@ -100,7 +96,7 @@ impl Site {
     }
 
     fn until_noted(&self, node: u16) {
-        eventually("the note of the network", START, || self.file(node, "data/network").exists().then_some(()));
+        eventually("the note of the network", || self.file(node, "data/network").exists().then_some(()));
     }
 }
 
@@ -135,7 +131,7 @@ async fn a_node_of_another_network_neither_founds_a_cluster_nor_starts_in_it() {
     let signer = deployment(site.dir.path()).signer(1).unwrap();
     let signer = signer.only(&site.addresses(1).1);
     let has_key = async || public_keys(&signer).await.is_ok_and(|keys| !keys.is_empty());
-    crate::common::until("the key", START, has_key).await;
+    until("the key", has_key).await;
     let key = public_keys(&signer).await.unwrap()[0];
     let signed = patiently(&signer, &attestation(&mainnet(), key, 1, 1)).await;
     assert!(matches!(signed, Signed::Signature(_)), "the right nodes go on: {signed:?}");
@@ -171,7 +167,7 @@ fn a_node_joins_with_one_more_fork_to_come_and_with_no_other_difference() {
     let newer = site.start(2, &network("newer", &altair(90_000_000)));
     site.cluster(&add, 0, "");
     let warning = "the network of node 1 differs: fork ALTAIR is unscheduled there";
-    eventually("the warning", START, || newer.log().contains(warning).then_some(()));
+    eventually("the warning", || newer.log().contains(warning).then_some(()));
     site.cluster("status", 0, warning);
 }
 
@@ -201,12 +197,12 @@ fn a_cluster_learns_a_past_fork_node_by_node_and_the_first_node_can_go_back() {
     drop(third);
     let third = site.start(3, "network: sepolia");
     let warning = "the network of node 1 differs: fork GLOAS is unscheduled there";
-    eventually("the warning", START, || third.log().contains(warning).then_some(()));
+    eventually("the warning", || third.log().contains(warning).then_some(()));
     drop(third);
     drop(site.start(3, &old));
 
     drop(first);
     let _upgraded = [1, 3].map(|node| site.start(node, "network: sepolia"));
-    eventually("the new notes", START, || (notes_gloas(1) && notes_gloas(3)).then_some(()));
+    eventually("the new notes", || (notes_gloas(1) && notes_gloas(3)).then_some(()));
     site.cluster("status", 0, "the network of node 2 differs: fork GLOAS is unscheduled there");
 }

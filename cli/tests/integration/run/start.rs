@@ -1,18 +1,20 @@
 //! A start that hangs on a file tells where it is and ends; one that waits for its cluster goes on.
 
 use super::cluster_of_one;
-use super::container::{Node, health};
-use crate::common::{END, START, consigner, eventually};
+use super::container::health;
+use crate::common::consigner;
+use consigner_testkit::need;
+use consigner_testkit::process::Process;
+use consigner_testkit::wait::eventually;
 use std::path::Path;
-use std::process::Command;
 
-fn run(config: &Path, log: &Path, flags: &[&str]) -> Node {
+fn run(config: &Path, log: &Path, flags: &[&str]) -> Process {
     let log = std::fs::File::create(log).unwrap();
-    Node(consigner().args(["run", "--config"]).arg(config).args(flags).stderr(log).spawn().unwrap())
+    Process(consigner().args(["run", "--config"]).arg(config).args(flags).stderr(log).spawn().unwrap())
 }
 
 fn until_logged(log: &Path, words: &str) {
-    eventually(words, START, || std::fs::read_to_string(log).unwrap().contains(words).then_some(()));
+    eventually(words, || std::fs::read_to_string(log).unwrap().contains(words).then_some(()));
 }
 
 #[test]
@@ -24,11 +26,11 @@ fn a_start_that_hangs_says_where_and_is_ended_but_not_one_that_waits_for_its_clu
     // Opening a pipe that nobody writes blocks like a dead mount.
     let pipe = dir.path().join("node1/data/snapshots/00000000000000000099.snapshot");
     let pipe_too = dir.path().join("network.yaml");
-    assert!(Command::new("mkfifo").args([&pipe, &pipe_too]).status().unwrap().success());
+    assert!(need::command("mkfifo").args([&pipe, &pipe_too]).status().unwrap().success());
 
     let hung = run(&config, &log, &[]);
     until_logged(&log, "starting: checking the snapshots");
-    let code = eventually("the phase in `health`", START, || {
+    let code = eventually("the phase in `health`", || {
         let (code, _, said) = health(&config, &[]);
         said.contains("not ready: the node is starting: checking the snapshots").then_some(code)
     });
@@ -47,10 +49,10 @@ fn a_start_that_hangs_says_where_and_is_ended_but_not_one_that_waits_for_its_clu
     let mut hung = run(&config, &log, &["--node-start-timeout", "5s"]);
     let early_log = dir.path().join("early-log");
     let mut early = run(&config, &early_log, &["--node-start-timeout", "5s", "--network", pipe_too.to_str().unwrap()]);
-    assert_eq!(eventually("the end of the preflight", END, || early.0.try_wait().unwrap()).code(), Some(1));
+    assert_eq!(eventually("the end of the preflight", || early.0.try_wait().unwrap()).code(), Some(1));
     let said = std::fs::read_to_string(&early_log).unwrap();
     assert!(said.contains("no progress for 5s while reading the files that the configuration names"), "{said}");
-    assert_eq!(eventually("the end of the start", END, || hung.0.try_wait().unwrap()).code(), Some(1));
+    assert_eq!(eventually("the end of the start", || hung.0.try_wait().unwrap()).code(), Some(1));
     let said = std::fs::read_to_string(&log).unwrap();
     for part in ["no progress for 5s while checking the snapshots", "data/snapshots", "node.start-timeout"] {
         assert!(said.contains(part), "{part} in {said}");

@@ -1,7 +1,9 @@
 //! Web3Signer's command line starts a node, and so does its conversion by `config from-web3signer`.
 
-use super::Process;
-use super::common::{self, consigner, output};
+use super::common::{consigner, output};
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
+use consigner_testkit::wait::eventually;
 use std::path::Path;
 
 const PASSWORD: &str = "hunter2";
@@ -32,7 +34,7 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
     // The second list shuts out the administrator, who then gets a listener of its own.
     for hosts in ["*", "signer.example"] {
         let dir = tempfile::tempdir().unwrap();
-        let line = command_line(common::free_base_port(1), hosts);
+        let line = command_line(reserve_nodes(1), hosts);
         let (code, yaml, notes) = convert(&["--to", dir.path().to_str().unwrap()], &line);
         assert_eq!(code, 0, "{notes}");
         assert!(!notes.contains("mend this"), "{notes}");
@@ -45,11 +47,11 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
         }
         let _node = Process(run.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap());
         let init = step(&notes, "consigner cluster init");
-        common::eventually("a cluster", common::START, || (output(&init).0 == 0).then_some(()));
+        eventually("a cluster", || (output(&init).0 == 0).then_some(()));
         let read = || std::fs::read_to_string(&log).unwrap();
         let warning = "consigner history import --web3signer-db postgres://USER@db:5432/w3s";
         assert!(yaml.contains(warning), "{yaml}");
-        common::eventually("the warning", common::START, || (hosts != "*" || read().contains(warning)).then_some(()));
+        eventually("the warning", || (hosts != "*" || read().contains(warning)).then_some(()));
         assert!(![yaml, notes, read()].concat().contains(PASSWORD));
     }
 }

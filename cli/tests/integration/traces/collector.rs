@@ -1,10 +1,10 @@
 //! An OTLP/HTTP collector that decodes what it gets.
 
-use crate::common::{START, until};
 use bytes::Bytes;
 use consigner_net::tls::{ALPN_API, ClientAuth, ListenerTls};
 use consigner_net::{HttpListener, ListenerLimits, ListenerOptions, ReloadableTls, ServerTls};
 use consigner_node::certs::CertificateDir;
+use consigner_testkit::wait::until;
 use http::{HeaderMap, Request, Response, StatusCode};
 use http_body_util::{BodyExt as _, Full};
 use hyper::body::Incoming;
@@ -89,7 +89,7 @@ impl Collector {
     /// Waits for a span.
     pub async fn find(&self, what: &str, matches: impl Fn(&Seen) -> bool) -> Seen {
         let look = || self.state().spans.iter().find(|seen| matches(seen)).cloned();
-        until(what, START, async || look().is_some()).await;
+        until(what, async || look().is_some()).await;
         look().unwrap()
     }
 }

@@ -2,7 +2,7 @@
 
 mod collector;
 
-use crate::common::{Dev, START, STOP, attestation, deployment, free_base_port, mainnet, output, until};
+use crate::common::{START, STOP, attestation, deployment, mainnet, output, start_dev_with};
 use bytes::Bytes;
 use collector::{Collector, Fault, Seen};
 use consigner_api::client::ClusterClient;
@@ -13,6 +13,9 @@ use consigner_net::HttpsClient;
 use consigner_node::certs::CertificateDir;
 use consigner_node::files;
 use consigner_rules::PublicKey;
+use consigner_testkit::cluster::Dev;
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::wait::until;
 use http::{Method, StatusCode};
 use opentelemetry_proto::tonic::trace::v1::span::SpanKind;
 use opentelemetry_proto::tonic::trace::v1::status;
@@ -39,9 +42,9 @@ impl Cluster {
         let dir = tempfile::tempdir().unwrap();
         let file = tempfile::NamedTempFile::new().unwrap();
         std::fs::write(&file, overlay).unwrap();
-        let line = format!("--nodes {nodes} --base-port {} --validators 16 --config-overlay", free_base_port(nodes));
+        let line = format!("--nodes {nodes} --base-port {} --validators 16 --config-overlay", reserve_nodes(nodes));
         let arguments: Vec<&str> = line.split(' ').chain(file.path().to_str()).collect();
-        let mut dev = Dev::start_in(dir.path(), &arguments, variables);
+        let mut dev = start_dev_with(dir.path(), &arguments, variables);
         dev.until_ready();
         let deployment = deployment(dir.path());
         let signer = deployment.signer(16).unwrap();
@@ -237,7 +240,7 @@ async fn a_failing_collector_costs_counted_drops_and_no_signature() {
 
     let sign_until_it_grows = async |name| {
         let before = cluster.metric(name).await;
-        until(name, START, async || cluster.sign().await > 0 && cluster.metric(name).await > before).await;
+        until(name, async || cluster.sign().await > 0 && cluster.metric(name).await > before).await;
     };
     for (fault, name) in
         [(Fault::RejectOne, REFUSED), (Fault::Status(StatusCode::UNAUTHORIZED), REFUSED), (Fault::Hang, UNREACHABLE)]
@@ -280,7 +283,7 @@ async fn a_collector_behind_tls_gets_a_renewed_token_and_the_last_spans() {
     write("Authorization: Bearer second-token\n");
     collector.state().faults.push_back(Fault::Status(StatusCode::UNAUTHORIZED));
     cluster.sign().await;
-    until("the refusal", START, async || cluster.metric(REFUSED).await > Some(0)).await;
+    until("the refusal", async || cluster.metric(REFUSED).await > Some(0)).await;
     let unsampled = attestation(&mainnet(), cluster.keys[1], 0, 1);
     assert_eq!(cluster.ask(&cluster.nodes[0], &unsampled, &[]).await.status, StatusCode::OK);
     // The stop has no time for a new connection on a busy machine.

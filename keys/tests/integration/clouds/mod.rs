@@ -4,13 +4,13 @@
 mod mock;
 
 use crate::sealers_support::fake::{Fake, Reply, Request};
-use crate::sealers_support::in_child;
 use consigner_keys::DecryptPool;
 use consigner_keys::development::interop_secret;
 use consigner_keys::remote::{AzureAuthMode, AzureVault, ClientSecret, GcpProject};
 use consigner_keys::source::{
     AzureVaultSource, Candidate, GcpSecretsSource, KeyConfigSource, Loading, Outcome, SourceError, fetcher,
 };
+use consigner_testkit::process::in_child;
 use mock::{CLIENT_SECRET, TOKEN, is_login, reply};
 use serde_json::json;
 use std::error::Error as _;

@@ -1,6 +1,10 @@
 //! OpenBao in development mode: in memory, unsealed, with one root token, a transit key `signer` and its policy.
 
-use super::{Component, component, free_port};
+use consigner_testkit::need;
+use consigner_testkit::pki::{Authority, Leaf, Subject};
+use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::command;
+use consigner_testkit::server::Server;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -9,8 +13,7 @@ pub const SIGNER_POLICY: &str = "path \"transit/encrypt/signer\" { capabilities 
 path \"transit/decrypt/signer\" { capabilities = [\"update\"] }";
 
 pub struct Bao {
-    process: Option<Component>,
-    program: PathBuf,
+    process: Option<Server>,
     port: u16,
     tls: bool,
     pub address: String,
@@ -20,45 +23,36 @@ pub struct Bao {
 }
 
 impl Bao {
-    pub fn start() -> Option<Self> {
+    pub fn start() -> Self {
         Self::start_with(false)
     }
 
     /// With a certificate of an authority of its own.
-    pub fn start_tls() -> Option<Self> {
-        let bao = Self::start_with(true)?;
+    pub fn start_tls() -> Self {
+        let bao = Self::start_with(true);
         bao.run(&["auth", "enable", "cert"]);
-        Some(bao)
+        bao
     }
 
-    fn start_with(tls: bool) -> Option<Self> {
-        let program = component("CONSIGNER_BAO", "bao")?;
-        // It also listens on the next port, for its cluster, so that one must be reserved too.
-        let port = std::iter::repeat_with(free_port).find(|port| free_port() == port + 1).unwrap();
+    fn start_with(tls: bool) -> Self {
+        let port = reserve_nodes(1);
         let scheme = if tls { "https" } else { "http" };
         let home = tempfile::tempdir().unwrap();
         let address = format!("{scheme}://127.0.0.1:{port}");
-        let mut bao = Self { process: None, program, port, tls, address, ca: None, home };
+        let mut bao = Self { process: None, port, tls, address, ca: None, home };
         bao.start_again();
-        Some(bao)
+        bao
     }
 
     /// Starts a new, empty server at the same address.
     pub fn start_again(&mut self) {
-        let listen = format!("-dev-listen-address=127.0.0.1:{}", self.port);
         let certificates = format!("-dev-tls-cert-dir={}", self.folder().display());
-        let mut arguments = vec!["server", "-dev", "-dev-root-token-id=root", "-dev-no-store-token", &listen];
+        let flags: &[&str] = if self.tls { &["-dev-tls", &certificates] } else { &[] };
+        self.process = Some(Server::bao(self.port, flags));
         if self.tls {
-            arguments.extend(["-dev-tls", &certificates]);
-        }
-        let process = Component::start(&self.program, self.port, &arguments);
-        if self.tls {
-            let authority = || self.authority_file();
-            process.wait_until("there is an authority", || authority().is_some());
             self.ca = self.authority_file();
         }
-        process.wait_until("it is unsealed", || self.command(&["status"]).output().unwrap().status.success());
-        self.process = Some(process);
+
         self.run(&["secrets", "enable", "transit"]);
         self.run(&["write", "-f", "transit/keys/signer"]);
         self.policy("signer", SIGNER_POLICY);
@@ -81,11 +75,8 @@ impl Bao {
     }
 
     fn command(&self, arguments: &[&str]) -> Command {
-        let mut command = Command::new(&self.program);
-        command.args(arguments).env("BAO_ADDR", &self.address).env("BAO_TOKEN", "root").env("HOME", self.folder());
-        for name in ["VAULT_ADDR", "VAULT_TOKEN", "VAULT_NAMESPACE", "BAO_NAMESPACE", "http_proxy", "https_proxy"] {
-            command.env_remove(name);
-        }
+        let mut command = command(need::bao());
+        command.args(arguments).env("BAO_ADDR", &self.address).env("BAO_TOKEN", "root");
         if let Some(ca) = &self.ca {
             command.env("BAO_CACERT", ca);
         }
@@ -121,7 +112,7 @@ impl Bao {
     /// Unseals with the key that the server printed at its start.
     pub fn unseal(&self) {
         let process = self.process.as_ref().unwrap();
-        let log = std::fs::read_to_string(process.folder.path().join("log")).unwrap();
+        let log = process.log();
         let key = log.lines().find_map(|line| line.strip_prefix("Unseal Key: ")).unwrap().trim();
         self.run(&["operator", "unseal", key]);
     }
@@ -152,19 +143,12 @@ impl Bao {
 
     /// A client certificate that the method `cert` accepts under a role of the same name if that is `signer`.
     pub fn client_certificate(&self, name: &str) -> (PathBuf, PathBuf) {
-        let key = rcgen::KeyPair::generate().unwrap();
-        let mut parameters = rcgen::CertificateParams::new(vec![name.to_owned()]).unwrap();
-        parameters.distinguished_name.push(rcgen::DnType::CommonName, name);
-        parameters.extended_key_usages = vec![rcgen::ExtendedKeyUsagePurpose::ClientAuth];
-        let certificate = parameters.self_signed(&key).unwrap();
-        let files = [format!("{name}.pem"), format!("{name}.key")].map(|file| self.folder().join(file));
-        std::fs::write(&files[0], certificate.pem()).unwrap();
-        std::fs::write(&files[1], key.serialize_pem()).unwrap();
+        let files = Leaf::self_signed(&Subject::client(name).dns(name), |_| {}).write(self.folder(), name);
         if name == "signer" {
-            let certificate = format!("certificate=@{}", files[0].display());
+            let certificate = format!("certificate=@{}", files.cert.display());
             self.run(&["write", "auth/cert/certs/signer", &certificate, "token_policies=signer"]);
         }
-        files.into()
+        (files.cert, files.key)
     }
 
     /// SHA-256 of the server's certificate.
@@ -180,9 +164,6 @@ impl Bao {
 
     /// A CA that has signed none of the certificates here.
     pub fn another_authority() -> String {
-        let key = rcgen::KeyPair::generate().unwrap();
-        let mut parameters = rcgen::CertificateParams::new(Vec::new()).unwrap();
-        parameters.is_ca = rcgen::IsCa::Ca(rcgen::BasicConstraints::Unconstrained);
-        parameters.self_signed(&key).unwrap().pem()
+        Authority::new("another CA").pem().to_owned()
     }
 }

@@ -8,7 +8,7 @@ use consigner_rules::PublicKey;
 use serde_json::Value;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 /// Cheap enough for hundreds of keystores in a debug build.
 pub const WEAK: Kdf = Kdf::Pbkdf2 { c: 2 };
@@ -17,17 +17,6 @@ pub const WEAK: Kdf = Kdf::Pbkdf2 { c: 2 };
 pub const ERC_PASSWORD: &str = "𝔱𝔢𝔰𝔱𝔭𝔞𝔰𝔰𝔴𝔬𝔯𝔡🔑";
 /// The secret of ERC-2335's test cases.
 pub const ERC_SECRET: &str = "0x000000000019d6689c085ae165831e934ff763ae46a2a6c172b3f1b60a8ce26f";
-
-/// A folder of the official vectors; prints a notice and returns `None` if there are none.
-pub fn vectors(folder: &str) -> Option<PathBuf> {
-    let beside = || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../shared/vectors");
-    let folder = std::env::var_os("CONSIGNER_VECTORS").map_or_else(beside, PathBuf::from).join(folder);
-    if folder.is_dir() {
-        return Some(folder);
-    }
-    eprintln!("SKIPPED: no vectors at {} (set CONSIGNER_VECTORS)", folder.display());
-    None
-}
 
 /// A keystore of an interop key, cheap to open.
 pub fn keystore(index: u64, password: &str) -> Keystore {

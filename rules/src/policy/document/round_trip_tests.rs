@@ -6,6 +6,7 @@ use super::super::{diff, token::TokenRecord};
 use crate::codec;
 use crate::primitives::{Address, PublicKey};
 use crate::yaml::YamlError;
+use consigner_testkit::seed;
 use proptest::collection::{btree_map, btree_set, vec};
 use proptest::option;
 use proptest::prelude::*;
@@ -115,7 +116,7 @@ pub(crate) fn policies() -> impl Strategy<Value = Policy> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { failure_persistence: None, ..ProptestConfig::with_cases(256) })]
+    #![proptest_config(seed::cases(256))]
 
     #[test]
     fn what_is_written_is_read_back(policy in policies(), other in policies()) {

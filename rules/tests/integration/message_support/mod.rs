@@ -1,9 +1,8 @@
 //! Shared support for the message tests: locating vectors and parsing JSON values.
-//!
-//! The vectors are outside the repository, in `$CONSIGNER_VECTORS` or else in `../shared/vectors`.
 #![allow(dead_code, reason = "each test file uses its part")]
 
 use consigner_rules::{Network, ParseError, PublicKey, SignRequest};
+use consigner_testkit::need;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 
@@ -17,22 +16,12 @@ pub struct Kat {
     pub signing_root: String,
 }
 
-pub fn vectors() -> Option<PathBuf> {
-    let path = std::env::var_os("CONSIGNER_VECTORS")
-        .map_or_else(|| PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../shared/vectors"), PathBuf::from);
-    if path.is_dir() {
-        return Some(path);
-    }
-    eprintln!("SKIPPED: no vectors in {} (set CONSIGNER_VECTORS)", path.display());
-    None
-}
-
 /// All JSON files of a folder of the vectors, by name.
-pub fn files(folder: &str) -> Option<Vec<(String, Value)>> {
-    Some(json_files(&vectors()?.join(folder)))
+pub fn files(folder: &str) -> Vec<(String, Value)> {
+    json_files(&need::vectors(folder))
 }
 
-/// The files of `tests/known-roots`, by name. They are in the repository, so their tests are never skipped.
+/// The files of `tests/known-roots`, by name. They are in the repository, so their tests are in the quick suite.
 pub fn known_roots() -> Vec<(String, Value)> {
     json_files(&Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/known-roots"))
 }
@@ -47,17 +36,17 @@ fn json_files(folder: &Path) -> Vec<(String, Value)> {
     paths.into_iter().map(read).collect()
 }
 
-pub fn kats() -> Option<Vec<Kat>> {
+pub fn kats() -> Vec<Kat> {
     let kat = |(name, mut value): (String, Value)| {
         let signing_root = field(&value["expected"], "signing_root");
         Kat { name, request: value["request"].take(), signing_root }
     };
-    Some(files("signing-kat")?.into_iter().map(kat).collect())
+    files("signing-kat").into_iter().map(kat).collect()
 }
 
-pub fn network_file(name: &str) -> Option<Network> {
-    let text = std::fs::read_to_string(vectors()?.join("networks").join(format!("{name}.yaml"))).unwrap();
-    Some(Network::from_yaml(&text, name).unwrap())
+pub fn network_file(name: &str) -> Network {
+    let text = std::fs::read_to_string(need::vectors("networks").join(format!("{name}.yaml"))).unwrap();
+    Network::from_yaml(&text, name).unwrap()
 }
 
 pub fn field(value: &Value, name: &str) -> String {

@@ -9,7 +9,6 @@ use consigner_rules::primitives::{ClusterId, RequestId};
 use consigner_rules::state::{Applied, Record, State, TouchedKeys};
 use consigner_rules::{AgreedDuty, Change, Command, CommandBatch, Outcome, PublicKey, Root, SealedKey, SignIntent};
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 
 /// The policy version of a new cluster.
 pub const POLICY: u64 = 1;
@@ -41,17 +40,6 @@ pub fn intent(public_key: PublicKey, duty: AgreedDuty, signing_root: Root) -> Si
 
 pub fn batch(commands: Vec<Command>) -> CommandBatch {
     CommandBatch { proposed_at_ms: 0, checkpoint: None, commands }
-}
-
-/// The path of the vectors, or `None` after printing that the test is skipped.
-pub fn vectors(name: &str) -> Option<PathBuf> {
-    let beside = || PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../shared/vectors");
-    let folder = std::env::var_os("CONSIGNER_VECTORS").map_or_else(beside, PathBuf::from).join(name);
-    if folder.is_dir() {
-        return Some(folder);
-    }
-    println!("SKIPPED: no vectors at {} (set CONSIGNER_VECTORS)", folder.display());
-    None
 }
 
 /// A state that checks every guarantee of `Applied` after each batch.

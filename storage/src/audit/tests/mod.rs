@@ -8,7 +8,7 @@ mod tamper;
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, mpsc};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use consigner_rules::AuditEntry;
 use consigner_rules::command::AuditAnchor;
@@ -140,10 +140,5 @@ fn seq(line: &str) -> u64 {
 
 /// Waits until something holds.
 fn eventually(what: &str, mut holds: impl FnMut() -> bool) {
-    let begun = Instant::now();
-    let (_never_sends, pause) = mpsc::channel::<()>();
-    while !holds() {
-        assert!(begun.elapsed() < DEADLINE, "{what}");
-        let _timeout = pause.recv_timeout(Duration::from_millis(2));
-    }
+    consigner_testkit::wait::eventually(what, || holds().then_some(()));
 }

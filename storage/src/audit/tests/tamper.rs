@@ -5,6 +5,7 @@ use crate::audit::key::{AuditKey, KEY, PUBLIC_KEY};
 use crate::audit::line::{Body, hash_of};
 use crate::audit::signer::RecordSigner;
 use crate::records::ChainHead;
+use consigner_testkit::seed;
 use proptest::prelude::*;
 use proptest::sample::Index;
 
@@ -421,7 +422,7 @@ fn numbers_that_no_log_reaches_are_refused() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 400, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(seed::cases(400))]
 
     /// Any byte of any file, changed to any other.
     #[test]

@@ -1,6 +1,7 @@
 //! Decoding random bytes never panics and never yields a log.
 
 use bytes::Bytes;
+use consigner_testkit::seed;
 use proptest::prelude::*;
 
 use super::*;
@@ -28,6 +29,8 @@ fn expected() -> impl Strategy<Value = Expected> {
 }
 
 proptest! {
+    #![proptest_config(seed::cases(256))]
+
     #[test]
     fn random_bytes_decode_to_nothing(bytes in prop::collection::vec(any::<u8>(), 0..2000), expected in expected()) {
         let bytes = Bytes::from(bytes);

@@ -2,6 +2,7 @@
 
 use super::*;
 use crate::disk::Fault;
+use consigner_testkit::seed;
 use proptest::prelude::*;
 
 /// The store survives whole, the segment only as far as it was made durable: rows that left the store too early are
@@ -147,7 +148,7 @@ fn step() -> impl Strategy<Value = Step> {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
+    #![proptest_config(seed::cases(24))]
 
     /// After any steps, every row after the cursor that no snapshot skipped exists once, and `since` and `holes` agree.
     #[test]

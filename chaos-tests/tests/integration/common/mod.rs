@@ -1,0 +1,12 @@
+//! What several chaos tests share.
+
+pub mod balancer;
+pub mod bench;
+pub mod disaster;
+pub mod growth;
+pub mod harness;
+pub mod image;
+pub mod keyholder;
+pub mod policy;
+pub mod scenario;
+pub mod world;

@@ -1,0 +1,159 @@
+//! A node whose disk was wiped, rolled back, taken from another cluster or cloned is refused, names the fix and signs
+//! nothing, while the others keep signing (S5).
+
+use crate::common::harness::{ATTACKED, DEADLINE, Harness, first_epoch, goes_on, key, longest};
+use consigner_chaos::fleet::{disk, new_cluster_id};
+use consigner_chaos::invariants::life::{Era, judge_life};
+use consigner_chaos::oracle::Content;
+use consigner_chaos::storm::Duties;
+use consigner_testkit::wait::until;
+use rustix::process::Signal;
+use std::time::Duration;
+
+const MEMBERS: [u64; 3] = [1, 2, 3];
+
+/// The node whose disk is tampered with.
+const VICTIM: u64 = 3;
+
+/// The fix for a copy whose original is gone.
+const ACCEPT: &str = "consigner cluster accept-restart --id 1";
+
+/// The only fix for a disk that can no longer be trusted.
+const REPLACE: &str = "consigner cluster replace";
+
+#[tokio::test]
+async fn a_wiped_disk_an_older_copy_and_a_foreign_disk_are_refused() {
+    let mut harness = Harness::found(3, &MEMBERS, "").await;
+    let load = harness.duties(first_epoch(&harness.chain));
+    goes_on(&load).await;
+    let (place, old, newest) = (harness.disk(VICTIM), harness.shelf("old"), harness.shelf("newest"));
+    take_out(&mut harness, &load).await;
+    disk::copy(&place, &old).unwrap();
+    // One more start than the copy will have, so that it cannot be mistaken for a clone of the same start.
+    for _ in 0..2 {
+        put_back(&mut harness, &load).await;
+        take_out(&mut harness, &load).await;
+    }
+    disk::take_out(&place, &newest).unwrap();
+
+    // The directory is empty: a new disk under the old name.
+    let node_config = harness.node_config(VICTIM);
+    let said = harness.left_alone(&node_config, VICTIM, &load, REPLACE).await;
+    println!("wiped: {}", last_line(&said));
+
+    disk::put_in(&old, &place).unwrap();
+    let said = harness.refused(&node_config, VICTIM, &load, REPLACE).await;
+    assert!(said.contains("older copy"), "{said}");
+    println!("older copy: {}", last_line(&said));
+
+    // A disk that another cluster's node 3 has initialised.
+    disk::wipe(&place).unwrap();
+    let mut foreign = harness.node_config(VICTIM);
+    foreign.cluster_id = new_cluster_id().unwrap();
+    harness.start_at(&foreign);
+    until("the other cluster's disk", async || place.join("initialized").exists()).await;
+    harness.kill(VICTIM).await;
+    let said = harness.refused(&node_config, VICTIM, &load, &foreign.cluster_id).await;
+    println!("foreign: {}", last_line(&said));
+
+    // None of that spoils the real disk.
+    disk::wipe(&place).unwrap();
+    disk::take_out(&newest, &place).unwrap();
+    put_back(&mut harness, &load).await;
+    judged(harness, load).await;
+}
+
+#[tokio::test]
+async fn one_disk_in_two_processes_is_refused_in_the_second() {
+    let mut harness = Harness::found(4, &MEMBERS, "").await;
+    let load = harness.duties(first_epoch(&harness.chain));
+    goes_on(&load).await;
+
+    // The same directory: the lock file catches it before a socket opens.
+    let node_config = harness.node_config(VICTIM);
+    let mut second = harness.fleet.start(&node_config).unwrap();
+    let status = second.ended(DEADLINE).await.unwrap();
+    let said = second.said();
+    assert!(!status.success() && said.contains("in use by another process"), "{status}: {said}");
+    println!("twice: {}", last_line(&said));
+    drop(second);
+    goes_on(&load).await;
+
+    // A copy of the disk in another machine: same next boot counter, another nonce.
+    let image = harness.shelf("image");
+    take_out(&mut harness, &load).await;
+    disk::copy(&harness.disk(VICTIM), &image).unwrap();
+    put_back(&mut harness, &load).await;
+    let twin = harness.fleet.twin(VICTIM, 4);
+    std::fs::create_dir_all(twin.dir(harness.fleet.dir())).unwrap();
+    disk::put_in(&image, &harness.fleet.data(&twin)).unwrap();
+    let said = harness.refused(&twin, 4, &load, REPLACE).await;
+    println!("twin: {}", last_line(&said));
+    assert!(!harness.node(VICTIM).is_over(), "the original was refused instead:\n{}", harness.fleet.tail(VICTIM));
+    harness.until_ready(&MEMBERS).await;
+    judged(harness, load).await;
+}
+
+#[tokio::test]
+async fn the_copy_of_a_single_nodes_disk_signs_only_by_the_operators_word() {
+    const ALONE: u64 = 1;
+    const PLACE: u64 = 2;
+    let mut harness = Harness::found(2, &[ALONE], "").await;
+    let load = harness.duties(first_epoch(&harness.chain));
+    goes_on(&load).await;
+    let image = harness.shelf("image");
+    harness.node(ALONE).signal(Signal::STOP).unwrap();
+    disk::copy(&harness.disk(ALONE), &image).unwrap();
+    harness.node(ALONE).signal(Signal::CONT).unwrap();
+    let twin = harness.fleet.twin(ALONE, PLACE);
+    std::fs::create_dir_all(twin.dir(harness.fleet.dir())).unwrap();
+    disk::put_in(&image, &harness.fleet.data(&twin)).unwrap();
+    harness.left_alone(&twin, PLACE, &load, "two copies of one disk").await;
+
+    // Its machine may be starting again: that nobody answers proves nothing.
+    load.stop().await;
+    harness.kill(ALONE).await;
+    harness.start_at(&twin);
+    until("the way out to be named", async || harness.node(ALONE).said().contains(ACCEPT)).await;
+    let epoch = first_epoch(&harness.chain);
+    let below = Content::Attestation { source: epoch + 800, target: epoch + 801 };
+    // The clock does not reach this epoch before 2030.
+    let above = Content::Attestation { source: 2 * epoch, target: 2 * epoch + 1 };
+    for content in [below, above] {
+        assert_eq!(harness.asked(PLACE, content, 1).await, Some(503), "{content}");
+    }
+    harness.command(&[PLACE], &["cluster", "accept-restart"], &["--id", "1"]).await;
+    until("a signature", async || harness.asked(PLACE, above, 1).await == Some(200)).await;
+    assert_eq!(harness.asked(PLACE, below, 1).await, Some(412), "the original may have signed for that epoch");
+}
+
+/// Stops the victim gracefully.
+async fn take_out(harness: &mut Harness, load: &Duties) {
+    harness.targets.set(&[1, 2]);
+    harness.stop(VICTIM).await;
+    goes_on(load).await;
+}
+
+/// Starts the victim on its current disk, which must be accepted.
+async fn put_back(harness: &mut Harness, load: &Duties) {
+    harness.start(VICTIM);
+    harness.until_ready(&MEMBERS).await;
+    harness.targets.set(&MEMBERS);
+    goes_on(load).await;
+}
+
+/// Asserts that every duty was performed and no signatures conflict.
+async fn judged(harness: Harness, load: Duties) {
+    let (duties, _) = load.stop().await;
+    println!("{} duties, the longest took {:?}", duties.len(), longest(&duties));
+    harness.until_level(&MEMBERS).await;
+    let (to, nodes) = (harness.now() + Duration::from_secs(1), MEMBERS.to_vec());
+    let evidence = harness.evidence(nodes.clone()).await;
+    assert!(evidence.genuine().any(|release| release.validator == key(ATTACKED)));
+    let era = Era { members: nodes.clone(), nodes, from: Duration::ZERO, to, is_raised: true };
+    assert_eq!(judge_life(&evidence, &[era]), []);
+}
+
+fn last_line(said: &str) -> &str {
+    said.lines().last().unwrap_or_default()
+}

@@ -1,0 +1,140 @@
+//! Three nodes are upgraded under load to a binary with newer rules, one at a time, and one is rolled back. No duty
+//! fails, no node applies rules that another member does not know, and no signatures conflict.
+//!
+//! `CONSIGNER_NEXT_BIN` names the next binary: a copy of `cargo build --bin consigner --features
+//! consigner-cli/next-rules`. Without it the test is skipped and says so.
+
+use crate::common::harness::{ATTACKED, Harness, PERFORMING, first_epoch, goes_on, key, longest};
+use consigner_chaos::invariants::l1::RESUME_MAX;
+use consigner_chaos::invariants::life::{Era, judge_life};
+use consigner_chaos::storm::Duties;
+use consigner_rules::RULES_VERSION;
+use consigner_testkit::wait::until;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// Names the next binary.
+const VARIABLE: &str = "CONSIGNER_NEXT_BIN";
+
+/// The newest rules of the next binary.
+const NEXT: u64 = RULES_VERSION as u64 + 1;
+
+/// The newest rules of this one.
+const THIS: u64 = RULES_VERSION as u64;
+
+const MEMBERS: [u64; 3] = [1, 2, 3];
+
+/// The fix that an old binary names.
+const WAY_OUT: &str = "run a newer binary";
+
+#[tokio::test]
+async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
+    let Some(next) = next_binary() else { return };
+    let mut harness = Harness::found(3, &MEMBERS, "").await;
+    let old = harness.fleet.binary().to_owned();
+    let load = harness.duties(first_epoch(&harness.chain));
+    goes_on(&load).await;
+    until("the rules of this binary", async || all_judge_by(&harness, THIS).await).await;
+
+    // The leader first, so that a new binary leads old ones or is led by them by turns.
+    let leader = harness.leader(&MEMBERS).await;
+    let order = [leader, leader % 3 + 1, (leader + 1) % 3 + 1];
+    harness.fleet.upgrade(&next);
+    roll(&mut harness, &load, order[0]).await;
+    roll(&mut harness, &load, order[1]).await;
+    mixed(&harness, &load, order[2]).await;
+
+    // Rolls one back, which works because the rules version has not risen.
+    harness.fleet.upgrade(&old);
+    roll(&mut harness, &load, order[0]).await;
+    assert_eq!(known(&harness).await.values().filter(|(_, max)| *max == NEXT).count(), 1);
+    assert!(all_judge_by(&harness, THIS).await);
+
+    harness.fleet.upgrade(&next);
+    roll(&mut harness, &load, order[0]).await;
+    roll(&mut harness, &load, order[2]).await;
+    until("the rules of the next binary", async || all_judge_by(&harness, NEXT).await).await;
+    goes_on(&load).await;
+
+    // Now the old binary must refuse to run, and leave the data usable by the new one.
+    let late = harness.follower(&MEMBERS).await;
+    let rest: Vec<u64> = MEMBERS.into_iter().filter(|id| *id != late).collect();
+    harness.targets.set(&rest);
+    harness.stop(late).await;
+    harness.fleet.upgrade(&old);
+    let node_config = harness.node_config(late);
+    let said = harness.refused(&node_config, late, &load, WAY_OUT).await;
+    println!("the old binary: {}", said.lines().last().unwrap_or_default());
+    harness.fleet.upgrade(&next);
+    harness.start(late);
+    harness.until_ready(&MEMBERS).await;
+    harness.targets.set(&MEMBERS);
+    goes_on(&load).await;
+    judged(harness, load).await;
+}
+
+/// The next binary, or `None` after saying plainly that there is none.
+fn next_binary() -> Option<PathBuf> {
+    let Some(path) = std::env::var_os(VARIABLE).map(PathBuf::from) else {
+        println!("SKIPPED: {VARIABLE} names no next binary to roll to (.ci/run builds one)");
+        return None;
+    };
+    assert!(path.is_file(), "{VARIABLE} names {}, which is not there", path.display());
+    Some(path)
+}
+
+/// SIGTERM, then a start from the fleet's binary; clients know that the node is being rolled only by its `/ready`.
+async fn roll(harness: &mut Harness, load: &Duties, id: u64) {
+    harness.stop(id).await;
+    goes_on(load).await;
+    harness.start(id);
+    harness.until_ready(&MEMBERS).await;
+    goes_on(load).await;
+}
+
+/// Two nodes are new: the cluster signs by the old rules, for as long as the last one is old.
+async fn mixed(harness: &Harness, load: &Duties, last: u64) {
+    let seen = known(harness).await;
+    let expected = |id: u64| (THIS, if id == last { THIS } else { NEXT });
+    assert_eq!(seen, MEMBERS.into_iter().map(|id| (id, expected(id))).collect());
+    // Far longer than a leader takes to poll all members: a round of duties per check.
+    for _ in 0..3 {
+        goes_on(load).await;
+        assert!(all_judge_by(harness, THIS).await, "{:?}", known(harness).await);
+    }
+}
+
+async fn all_judge_by(harness: &Harness, rules: u64) -> bool {
+    let known = known(harness).await;
+    known.len() == MEMBERS.len() && known.values().all(|(judges_by, _)| *judges_by == rules)
+}
+
+/// For each member that answers: its active rules version, and the newest that its binary knows.
+async fn known(harness: &Harness) -> BTreeMap<u64, (u64, u64)> {
+    let ended = harness.fleet.cli(&MEMBERS).run(&["cluster", "status"], &["--json"]).await.unwrap();
+    let told: Value = serde_json::from_str(&ended.stdout).unwrap_or_default();
+    let nodes = told["nodes"].as_array().cloned().unwrap_or_default();
+    let of = |node: &Value| {
+        let status = &node["status"];
+        Some((node["id"].as_u64()?, (status["rules"].as_u64()?, status["rules_max"].as_u64()?)))
+    };
+    nodes.iter().filter_map(of).collect()
+}
+
+/// Every duty was performed, none waited longer than one election, and no signatures conflict.
+async fn judged(harness: Harness, load: Duties) {
+    let (duties, _) = load.stop().await;
+    let longest = longest(&duties);
+    println!("{} duties, the longest took {longest:?}", duties.len());
+    assert!(longest < RESUME_MAX, "a duty took {longest:?}: longer than an election on a loaded machine");
+    harness.until_level(&MEMBERS).await;
+    let (to, nodes) = (harness.now() + Duration::from_secs(1), MEMBERS.to_vec());
+    let evidence = harness.evidence(nodes.clone()).await;
+    let performing: Vec<_> = (ATTACKED..ATTACKED + PERFORMING).map(key).collect();
+    assert!(performing.iter().all(|key| evidence.genuine().any(|release| release.validator == *key)));
+    // Marked as raised: there was no final probe, so S4 has nothing to check.
+    let era = Era { members: nodes.clone(), nodes, from: Duration::ZERO, to, is_raised: true };
+    assert_eq!(judge_life(&evidence, &[era]), []);
+}

@@ -1,0 +1,106 @@
+//! Prerequisites of the full suite: root, other programs, and the official vectors.
+//!
+//! A test that has one is marked `#[ignore = "needs ..."]` and asks for it here. If it is missing, the test fails with
+//! a line that `.ci/full-suite` recognizes and reports as the reason for ignoring it. It never passes.
+
+use std::fmt::Display;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+const VECTORS: &str = "CONSIGNER_VECTORS";
+const MOTO: &str = "CONSIGNER_MOTO";
+const BAO: &str = "CONSIGNER_BAO";
+
+/// The variables that say where prerequisites are.
+pub(crate) const VARIABLES: [&str; 3] = [VECTORS, MOTO, BAO];
+
+/// Ends the test for lack of a prerequisite. `name` is one word, by which CI can allow its absence.
+#[track_caller]
+pub fn missing(name: &str, advice: impl Display) -> ! {
+    assert_full_suite(name);
+    panic!("missing prerequisite {name}: {advice}");
+}
+
+/// Requires that the test runs as root.
+#[track_caller]
+pub fn root() {
+    require("root", rustix::process::geteuid().is_root().then_some(()), "run the full suite as root");
+}
+
+/// Requires an installed program.
+#[track_caller]
+pub fn program(name: &str) -> PathBuf {
+    require(name, find_program(name), "it is not on PATH; .ci/install installs it")
+}
+
+/// Requires an installed program, and returns a [command](crate::process::command) that runs it.
+#[track_caller]
+pub fn command(name: &str) -> Command {
+    crate::process::command(program(name))
+}
+
+/// Requires moto, which stands in for AWS.
+pub fn moto() -> PathBuf {
+    std::env::var_os(MOTO).map_or_else(|| program("moto_server"), PathBuf::from)
+}
+
+/// Requires OpenBao, which stands in for Vault.
+pub fn bao() -> PathBuf {
+    std::env::var_os(BAO).map_or_else(|| program("bao"), PathBuf::from)
+}
+
+/// Requires a file or folder of the test vectors, which are not part of the repository.
+#[track_caller]
+pub fn vectors(relative: &str) -> PathBuf {
+    let root = std::env::var_os(VECTORS).map_or_else(|| workspace().join("target/vectors"), PathBuf::from);
+    let path = workspace().join(root).join(relative);
+
+    let has_content = path.is_file() || path.read_dir().is_ok_and(|mut entries| entries.next().is_some());
+    let advice = format!("{} is not there; run `.ci/fetch-vectors target/vectors` or set {VECTORS}", path.display());
+    require(&format!("vectors/{relative}"), has_content.then_some(path), advice)
+}
+
+/// Requires something that the caller has looked for.
+#[track_caller]
+pub fn require<T>(name: &str, found: Option<T>, advice: impl Display) -> T {
+    assert_full_suite(name);
+    let Some(found) = found else { missing(name, advice) };
+    found
+}
+
+/// Searches what `.ci/components` has installed, `PATH`, and the directories that only root has in its `PATH`.
+pub fn find_program(name: &str) -> Option<PathBuf> {
+    let mut directories = vec![workspace().join("target/components/bin")];
+    directories.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
+    directories.extend(["/usr/sbin".into(), "/sbin".into()]);
+    directories.iter().map(|directory| directory.join(name)).find(|file| file.is_file())
+}
+
+fn workspace() -> &'static Path {
+    Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
+}
+
+pub(crate) fn is_full_suite() -> bool {
+    std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored")
+}
+
+/// Keeps prerequisites out of the quick suite even on machines that happen to have them.
+#[track_caller]
+fn assert_full_suite(name: &str) {
+    assert!(is_full_suite(), "the quick suite has no prerequisites; mark this test #[ignore = \"needs {name}\"]");
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failure(test: fn() -> PathBuf) -> String {
+        *std::panic::catch_unwind(test).unwrap_err().downcast().unwrap()
+    }
+
+    #[test]
+    fn a_missing_prerequisite_fails_the_test_and_is_named() {
+        assert!(failure(|| program("no-such-program")).contains("no-such-program"));
+        assert!(failure(|| vectors("no-such-folder")).contains("vectors/no-such-folder"));
+    }
+}

@@ -1,0 +1,358 @@
+//! A Postgres server of this test: TLS 1.3, passwords and client certificates, in a temporary directory.
+
+use crate::need;
+use crate::pki::{Authority, Subject, write_secret};
+use crate::ports::reserve_port;
+use crate::process::{Process, command, kill_with_children};
+use crate::wait::eventually;
+use rustix::process::Signal;
+use std::os::unix::fs::{PermissionsExt as _, chown};
+use std::os::unix::process::CommandExt as _;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::Mutex;
+
+/// A role that reads, and the common name of its certificate.
+pub const ROLE: &str = "signer";
+/// The role that owns the archive. Like the next two, it gets a certificate from [`Postgres::archive`].
+pub const OWNER: &str = "archive_owner";
+/// The role that writes the archive.
+pub const WRITER: &str = "archive_writer";
+/// The role that reads the archive.
+pub const READER: &str = "archive_reader";
+/// The password of every role.
+pub const PASSWORD: &str = "a password of this test alone";
+
+/// A server; it runs unless it was stopped or killed.
+pub struct Postgres {
+    child: Mutex<Option<Process>>,
+    bin: PathBuf,
+    /// The directory of its data, certificates and log.
+    pub dir: PathBuf,
+    /// Its port on 127.0.0.1 and 127.0.0.2.
+    pub port: u16,
+    user: Option<(u32, u32)>,
+    issuer: Authority,
+}
+
+/// What a server's certificate may be like.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ServerCertificate {
+    /// For `localhost` and `127.0.0.1`.
+    Right,
+    /// For `elsewhere.example`.
+    OtherName,
+    /// Its time is over.
+    Expired,
+    /// Its time has not come.
+    NotYet,
+    /// Issued by a CA that is not `ca.pem`.
+    UnknownCa,
+    /// With `localhost` as its common name, and no subject alternative name.
+    CommonNameOnly,
+}
+
+impl Postgres {
+    /// Starts a server in this directory, for a test that needs Postgres.
+    pub fn start(dir: &Path) -> Self {
+        need::require("postgres", Self::start_if_installed(dir), "no initdb was found; .ci/install installs it")
+    }
+
+    /// Starts a server in this directory, or returns `None` if Postgres is not installed.
+    pub fn start_if_installed(dir: &Path) -> Option<Self> {
+        let bin = installed()?;
+
+        // The server's user must be able to reach what is its own.
+        std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o755)).unwrap();
+        let (user, data) = (user(), dir.join("data"));
+        let issuer = Authority::new("CA of the database");
+        issuer.write(dir, "ca");
+        std::fs::create_dir(&data).unwrap();
+        give(&data, user);
+        std::fs::set_permissions(&data, std::fs::Permissions::from_mode(0o700)).unwrap();
+        let mut initdb = as_user(&bin.join("initdb"), user);
+        // Not by the locale of whoever runs the tests: it may not exist here, and messages would be in its language.
+        initdb.args(["-U", "postgres", "-A", "trust", "-E", "UTF8", "--locale=C", "--no-sync", "-D"]).arg(&data);
+        let made = initdb.output().unwrap();
+        assert!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+
+        let postgres = Self { child: Mutex::new(None), bin, dir: dir.to_owned(), port: reserve_port(), user, issuer };
+        postgres.certificates();
+        configure(dir, postgres.port, user);
+        postgres.go();
+        Some(postgres)
+    }
+
+    /// Starts an asynchronous standby of this server on a port of its own, with the same certificates.
+    pub fn standby(&self) -> Self {
+        let dir = self.path("standby");
+        let data = dir.join("data");
+        std::fs::create_dir_all(&data).unwrap();
+        std::fs::set_permissions(&dir, std::fs::Permissions::from_mode(0o755)).unwrap();
+        give(&data, self.user);
+        std::fs::set_permissions(&data, std::fs::Permissions::from_mode(0o700)).unwrap();
+        let mut copy = as_user(&self.bin.join("pg_basebackup"), self.user);
+        copy.args(["-U", "postgres", "-p", &self.port.to_string(), "-R", "--checkpoint=fast", "--no-sync"]);
+        let copied = copy.arg("-h").arg(self.path("data")).arg("-D").arg(&data).output().unwrap();
+        assert!(copied.status.success(), "{}", String::from_utf8_lossy(&copied.stderr));
+        let issuer = Authority::new("issues nothing");
+        let bin = self.bin.clone();
+        let standby = Self { child: Mutex::new(None), bin, dir, port: reserve_port(), user: self.user, issuer };
+
+        // Read after the primary's `test.conf`.
+        let own = data.join("conf.d/the-standby.conf");
+        std::fs::write(&own, format!("port = {}\nunix_socket_directories = '{}'\n", standby.port, data.display()))
+            .unwrap();
+        give(&own, self.user);
+        standby.go();
+        standby
+    }
+
+    /// Makes a standby the primary.
+    pub fn promote(&self) {
+        assert_eq!(self.sql("postgres", "SELECT pg_promote()").trim(), "t");
+    }
+
+    /// Starts it again on the same port, after [`Postgres::stop`] or [`Postgres::kill`].
+    pub fn go(&self) {
+        // The shared memory of a killed server takes a moment to go.
+        eventually("Postgres to start", || self.try_go().then_some(()));
+    }
+
+    fn try_go(&self) -> bool {
+        let log = std::fs::File::create(self.dir.join("postgres.log")).unwrap();
+        let mut server = as_user(&self.bin.join("postgres"), self.user);
+        let child = server.arg("-D").arg(self.dir.join("data")).stdout(Stdio::null()).stderr(log).spawn().unwrap();
+        *self.child.lock().unwrap() = Some(Process(child));
+        eventually("the start of Postgres", || {
+            let over = self.child.lock().unwrap().as_mut().unwrap().try_wait().unwrap().is_some();
+            // The socket lies in its own directory, so an answer is its own.
+            (over || self.try_sql("postgres", "SELECT 1").is_ok()).then_some(!over)
+        })
+    }
+
+    /// A fast stop: sessions are ended, everything is written.
+    pub fn stop(&self) {
+        let Some(mut child) = self.child.lock().unwrap().take() else { return };
+        if child.try_wait().unwrap().is_none() {
+            child.signal(Signal::INT);
+            child.ended();
+        }
+    }
+
+    /// `kill -9`, of all its processes: one that serves a session could otherwise still answer once.
+    pub fn kill(&self) {
+        let Some(mut child) = self.child.lock().unwrap().take() else { return };
+        kill_with_children(&mut child);
+    }
+
+    /// A fast stop, and a start.
+    pub fn restart(&self) {
+        self.stop();
+        self.go();
+    }
+
+    /// From now on nothing can be written to this database (or, again, it can); sessions end so that all notice.
+    pub fn read_only(&self, database: &str, on: bool) {
+        // The superuser's own session is spared, else it could not be turned off again.
+        let set =
+            format!("ALTER DATABASE {database} SET default_transaction_read_only = {}", if on { "on" } else { "off" });
+        self.sql("postgres", &set);
+        self.end_sessions();
+    }
+
+    /// Ends all sessions of roles that are not superuser.
+    pub fn end_sessions(&self) {
+        self.sql(
+            "postgres",
+            "SELECT pg_terminate_backend(pid) FROM pg_stat_activity
+             WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()",
+        );
+    }
+
+    /// Shows this certificate to all who connect from now on.
+    pub fn show(&self, certificate: ServerCertificate) {
+        self.issue_server("server", certificate);
+        give(&self.path("server-key.pem"), self.user);
+        let reloads = || self.log().matches("received SIGHUP, reloading configuration files").count();
+        let before = reloads();
+        self.sql("postgres", "SELECT pg_reload_conf()");
+        eventually("the reload", || (reloads() > before).then_some(()));
+        // A process that is forked after the line in the log has the new certificate.
+    }
+
+    /// Roles and a database as `archive migrate` expects them: an owner, a writer, a reader. Answers its name.
+    pub fn archive(&self, database: &'static str) -> &'static str {
+        for role in [OWNER, WRITER, READER] {
+            let known = self.sql("postgres", &format!("SELECT 1 FROM pg_roles WHERE rolname = '{role}'"));
+            if known.trim().is_empty() {
+                self.sql("postgres", &format!("CREATE ROLE {role} LOGIN PASSWORD '{PASSWORD}'"));
+                self.issue(role, role);
+            }
+        }
+        self.sql("postgres", &format!("CREATE DATABASE {database} OWNER {OWNER}"));
+        database
+    }
+
+    /// `postgres://ROLE@localhost:PORT/DATABASE`.
+    pub fn url(&self, role: &str, database: &str) -> String {
+        format!("postgres://{role}@localhost:{}/{database}", self.port)
+    }
+
+    /// A file of its directory: `ca.pem`, `password`, `wrong-password`, `NAME.pem` and `NAME-key.pem`.
+    pub fn path(&self, file: &str) -> PathBuf {
+        self.dir.join(file)
+    }
+
+    /// What the server wrote to its log since its last start.
+    pub fn log(&self) -> String {
+        std::fs::read_to_string(self.dir.join("postgres.log")).unwrap_or_default()
+    }
+
+    /// Runs SQL as the superuser over the local socket; the rows, columns apart by commas.
+    pub fn sql(&self, database: &str, text: &str) -> String {
+        self.try_sql(database, text).unwrap_or_else(|why| panic!("{why}"))
+    }
+
+    /// As [`Postgres::sql`]; what psql complained about.
+    pub fn try_sql(&self, database: &str, text: &str) -> Result<String, String> {
+        let mut psql = command(self.bin.join("psql"));
+        // Not bound by what `read_only` set.
+        psql.env("PGOPTIONS", "-c default_transaction_read_only=off");
+        psql.args(["-X", "-q", "-A", "-t", "-F", ",", "-v", "ON_ERROR_STOP=1", "-U", "postgres"]);
+        psql.arg("-h").arg(self.dir.join("data")).args(["-p", &self.port.to_string(), "-d", database, "-c", text]);
+        let output = psql.stdin(Stdio::null()).output().unwrap();
+        let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
+        if output.status.success() { Ok(text(output.stdout)) } else { Err(text(output.stderr)) }
+    }
+
+    /// Writes `FILE.pem` and `FILE-key.pem`: a client certificate of this common name, of the right CA.
+    pub fn issue(&self, file: &str, common_name: &str) {
+        self.issuer.issue(&Subject::client(common_name)).write(&self.dir, file);
+    }
+
+    /// A client certificate of a CA that the server does not know.
+    pub fn issue_foreign(&self, file: &str, common_name: &str) {
+        self.other_authority().issue(&Subject::client(common_name)).write(&self.dir, file);
+    }
+
+    /// A client certificate whose time is over.
+    pub fn issue_expired(&self, file: &str, common_name: &str) {
+        self.issuer.issue(&Subject::client(common_name).expired()).write(&self.dir, file);
+    }
+
+    /// Writes `FILE.pem` and `FILE-key.pem` for a server (of this machine, unless it is to be wrong).
+    pub fn issue_server(&self, file: &str, certificate: ServerCertificate) {
+        let localhost = Subject::node("localhost");
+        let subject = match certificate {
+            ServerCertificate::Right | ServerCertificate::UnknownCa => localhost,
+            ServerCertificate::Expired => localhost.expired(),
+            ServerCertificate::NotYet => localhost.early(),
+            ServerCertificate::OtherName => Subject::named("elsewhere.example").dns("elsewhere.example"),
+            ServerCertificate::CommonNameOnly => Subject::named("localhost"),
+        };
+
+        let issuer = if certificate == ServerCertificate::UnknownCa { &self.other_authority() } else { &self.issuer };
+        issuer.issue(&subject.for_servers_only()).write(&self.dir, file);
+    }
+
+    fn other_authority(&self) -> Authority {
+        let other = Authority::new("another CA");
+        other.write(&self.dir, "other-ca");
+        other
+    }
+
+    fn certificates(&self) {
+        self.issue_server("server", ServerCertificate::Right);
+        give(&self.path("server-key.pem"), self.user);
+        self.issue(ROLE, ROLE);
+        self.issue("other", "mallory");
+        write_secret(&self.path("password"), PASSWORD);
+        write_secret(&self.path("wrong-password"), "another one");
+    }
+
+    /// For what runs beside it as the same user: a pooler.
+    pub(super) const fn user(&self) -> Option<(u32, u32)> {
+        self.user
+    }
+}
+
+impl Drop for Postgres {
+    #[expect(clippy::print_stderr, reason = "a failed test explains itself")]
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            eprintln!("the log of Postgres:\n{}", self.log());
+        }
+        self.stop();
+    }
+}
+
+/// The newest version that is installed.
+fn installed() -> Option<PathBuf> {
+    let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
+    let mut found: Vec<PathBuf> = versions.map(|version| version.path().join("bin")).collect();
+    found.sort();
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let places = found.into_iter().rev().chain(std::env::split_paths(&path));
+    let mut places = places.filter(|bin| ["initdb", "postgres", "psql"].iter().all(|tool| bin.join(tool).is_file()));
+    places.next()
+}
+
+/// Postgres refuses to run as root: then as `postgres`, else as `nobody`.
+fn user() -> Option<(u32, u32)> {
+    if !rustix::process::geteuid().is_root() {
+        return None;
+    }
+    let users = std::fs::read_to_string("/etc/passwd").unwrap();
+    let of = |name: &str| {
+        let line = users.lines().find(|line| line.split(':').next() == Some(name))?;
+        let mut numbers = line.split(':').skip(2).map(|number| number.parse().unwrap());
+        Some((numbers.next()?, numbers.next()?))
+    };
+    Some(of("postgres").or_else(|| of("nobody")).expect("a user without rights"))
+}
+
+/// Makes it that user's own.
+pub(super) fn give(path: &Path, user: Option<(u32, u32)>) {
+    if let Some((uid, gid)) = user {
+        chown(path, Some(uid), Some(gid)).unwrap();
+    }
+}
+
+pub(super) fn as_user(program: &Path, user: Option<(u32, u32)>) -> Command {
+    let mut command = command(program);
+    command.stdin(Stdio::null()).current_dir("/");
+    if let Some((uid, gid)) = user {
+        command.uid(uid).gid(gid);
+    }
+    command
+}
+
+fn configure(dir: &Path, port: u16, user: Option<(u32, u32)>) {
+    let data = dir.join("data");
+    let settings = format!(
+        "listen_addresses = '127.0.0.1,127.0.0.2'\nport = {port}\nunix_socket_directories = '{data}'\nfsync = off\n\
+         ssl = on\nssl_min_protocol_version = 'TLSv1.3'\nssl_ca_file = '{dir}/ca.pem'\n\
+         ssl_cert_file = '{dir}/server.pem'\nssl_key_file = '{dir}/server-key.pem'\n",
+        data = data.display(),
+        dir = dir.display()
+    );
+    // Read after postgresql.conf is; so the defaults of initdb stay.
+    let file = data.join("conf.d");
+    std::fs::create_dir_all(&file).unwrap();
+    give(&file, user);
+    let file = file.join("test.conf");
+    std::fs::write(&file, settings).unwrap();
+    give(&file, user);
+    let main = data.join("postgresql.conf");
+    let text = std::fs::read_to_string(&main).unwrap();
+    if !text.contains("\ninclude_dir = 'conf.d'") {
+        std::fs::write(&main, text + "\ninclude_dir = 'conf.d'\n").unwrap();
+    }
+    // No connection without TLS, the password and a certificate of that name.
+    let access = "local all postgres trust\nlocal replication postgres trust\n\
+                 hostssl all all 127.0.0.0/8 scram-sha-256 clientcert=verify-full\n";
+    let file = data.join("pg_hba.conf");
+    std::fs::write(&file, access).unwrap();
+    give(&file, user);
+}

@@ -1,0 +1,25 @@
+//! The seed of every randomized test. It is fixed, so a commit that passed once passes again; the scheduled run chooses
+//! another each time.
+
+use proptest::test_runner::{Config, RngSeed};
+
+/// The variable that chooses a seed, and its older name.
+const VARIABLES: [&str; 2] = ["CONSIGNER_TEST_SEED", "CONSIGNER_CHAOS_SEED"];
+
+/// The seed of this run. It is printed, so the output of a failed test says how to repeat it.
+#[expect(clippy::print_stdout, reason = "the harness shows it if the test fails")]
+pub fn seed() -> u64 {
+    let chosen = VARIABLES.iter().find_map(|name| Some((name, std::env::var(name).ok()?)));
+    let seed = match chosen {
+        Some((name, text)) => text.parse().unwrap_or_else(|_| panic!("{name} must be a number, not {text:?}")),
+        None => 1,
+    };
+
+    println!("to repeat this run, set {}={seed}", VARIABLES[0]);
+    seed
+}
+
+/// The configuration of a property test with this many cases.
+pub fn cases(cases: u32) -> Config {
+    Config { cases, rng_seed: RngSeed::Fixed(seed()), failure_persistence: None, ..Config::default() }
+}
