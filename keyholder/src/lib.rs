@@ -1,9 +1,13 @@
 //! The keyholder: a program that holds the keys of one node and signs for it, in a sandboxed process or an enclave.
+//!
+//! The server exists only on Linux, because its sandbox does. Building images and verifying attestations is portable.
+#![cfg_attr(not(target_os = "linux"), allow(dead_code, reason = "the portable modules also hold parts of the server"))]
 
 pub mod attestation;
 #[cfg(test)]
 mod attestation_tests;
 pub mod connection;
+#[cfg(target_os = "linux")]
 pub mod enclave;
 pub mod envelope;
 #[cfg(test)]
@@ -14,8 +18,10 @@ mod kms;
 #[cfg(test)]
 mod kms_tests;
 pub mod nsm;
+#[cfg(target_os = "linux")]
 pub mod sandbox;
 mod secrets;
+#[cfg(target_os = "linux")]
 mod server;
 #[cfg(test)]
 mod server_tests;
@@ -29,6 +35,7 @@ pub mod test_nsm;
 pub mod tls;
 mod watermarks;
 
+#[cfg(target_os = "linux")]
 pub use server::{Parts, serve};
 pub use settings::Settings;
 pub use watermarks::Watermarks;

@@ -87,9 +87,12 @@ impl Nsm {
 
     fn exchange(&self, request: &[u8]) -> io::Result<Vec<u8>> {
         match &self.0 {
+            #[cfg(target_os = "linux")]
             Link::Device(device) => {
                 Ok(consigner_keys::nsm_ioctl::exchange(device, request, &mut [0; MESSAGE_BYTES_MAX])?.to_vec())
             }
+            #[cfg(not(target_os = "linux"))]
+            Link::Device(_) => Err(io::Error::new(ErrorKind::Unsupported, "/dev/nsm exists only in a Linux enclave")),
             Link::Socket(shared) => {
                 let mut shared = shared.lock().unwrap_or_else(PoisonError::into_inner);
                 let problem = "the socket of the Nitro Secure Module failed earlier; restart the keyholder";

@@ -5,13 +5,11 @@ use std::io;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::FileTypeExt as _;
 use std::path::Path;
-use std::time::Duration;
 use tokio::net::UnixStream;
 
 /// The port of a keyholder in its enclave.
 pub const VSOCK_PORT: u32 = 5000;
 
-const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 const BACKLOG: i32 = 64;
 
 /// Listens on a path, in place of a socket that a dead keyholder has left there. The umask decides who may connect.
@@ -36,12 +34,21 @@ pub fn standard_input() -> Option<Socket> {
 }
 
 /// Connects to a keyholder in an enclave.
+#[cfg(target_os = "linux")]
 pub async fn connect_vsock(cid: u32, port: u32) -> io::Result<UnixStream> {
+    const CONNECT_DEADLINE: std::time::Duration = std::time::Duration::from_secs(5);
+
     let connect = move || {
         let socket = Socket::new(Domain::VSOCK, Type::STREAM, None)?;
         socket.connect_timeout(&SockAddr::vsock(cid, port), CONNECT_DEADLINE).map(|()| socket)
     };
     stream(tokio::task::spawn_blocking(connect).await??)
+}
+
+/// Always fails: the host of an enclave runs Linux.
+#[cfg(not(target_os = "linux"))]
+pub async fn connect_vsock(_cid: u32, _port: u32) -> io::Result<UnixStream> {
+    Err(io::Error::new(io::ErrorKind::Unsupported, "vsock needs Linux; run the node on the enclave's host"))
 }
 
 /// Reading and writing are the same on every stream socket, so a vsock passes as a Unix socket.

@@ -1,13 +1,8 @@
 //! `consigner keyholder run`: opens what the keyholder needs, before its sandbox closes.
 
-use crate::exit::{CommandResult, Exit, usage};
+use crate::exit::CommandResult;
 use clap::Args;
-use consigner_base::error::Context as _;
-use consigner_keyholder::nsm::Nsm;
-use consigner_keyholder::{Parts, Settings, Watermarks, socket};
-use consigner_keys::MasterKey;
-use consigner_keys::memory::scrubbed;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 pub(super) const EXAMPLES: &str = "Examples:
   consigner keyholder run --listen keyholder.sock --watermarks watermarks
@@ -35,27 +30,51 @@ pub(super) struct RunArgs {
     settings: Option<PathBuf>,
 }
 
+#[cfg(target_os = "linux")]
 pub(super) fn main(args: &RunArgs) -> CommandResult {
-    // Before the key file is read; the sandbox insists on it.
-    let _hardening = consigner_keys::harden_process();
-    let mut settings = args.settings.as_deref().map(read_settings).transpose()?.unwrap_or_default();
-    let master_key = scrubbed(|| args.key_file.as_deref().map(MasterKey::from_key_file).transpose())?;
-    settings.key_file_digest = scrubbed(|| master_key.as_ref().map(MasterKey::digest)).or(settings.key_file_digest);
-    let watermarks = Watermarks::open(&args.watermarks)?;
-    let nsm = args.nsm.as_deref().map(|path| Nsm::open(path).with_context(|| named("--nsm", path))).transpose()?;
-    let socket = match &args.listen {
-        Some(path) => socket::listen(path).with_context(|| named("--listen", path))?,
-        None => socket::standard_input().ok_or_else(|| usage("standard input is no socket; name one with --listen"))?,
-    };
-    consigner_keyholder::serve(Parts { socket, settings, master_key, watermarks, nsm })?;
-    Ok(Exit::Done)
+    linux::serve(args)
 }
 
-fn read_settings(file: &Path) -> CommandResult<Settings> {
-    let bytes = std::fs::read(file).with_context(|| named("--settings", file))?;
-    Ok(serde_json::from_slice(&bytes).with_context(|| named("--settings", file))?)
+#[cfg(not(target_os = "linux"))]
+pub(super) fn main(_args: &RunArgs) -> CommandResult {
+    Err(crate::exit::usage("a keyholder needs Linux for its sandbox; run it on the Linux host of its node"))
 }
 
-fn named(flag: &str, path: &Path) -> String {
-    format!("{flag} {}", path.display())
+#[cfg(target_os = "linux")]
+mod linux {
+    use super::RunArgs;
+    use crate::exit::{CommandResult, Exit, usage};
+    use consigner_base::error::Context as _;
+    use consigner_keyholder::nsm::Nsm;
+    use consigner_keyholder::{Parts, Settings, Watermarks, socket};
+    use consigner_keys::MasterKey;
+    use consigner_keys::memory::scrubbed;
+    use std::path::Path;
+
+    pub(super) fn serve(args: &RunArgs) -> CommandResult {
+        // Before the key file is read; the sandbox insists on it.
+        let _hardening = consigner_keys::harden_process();
+        let mut settings = args.settings.as_deref().map(read_settings).transpose()?.unwrap_or_default();
+        let master_key = scrubbed(|| args.key_file.as_deref().map(MasterKey::from_key_file).transpose())?;
+        settings.key_file_digest = scrubbed(|| master_key.as_ref().map(MasterKey::digest)).or(settings.key_file_digest);
+        let watermarks = Watermarks::open(&args.watermarks)?;
+        let nsm = args.nsm.as_deref().map(|path| Nsm::open(path).with_context(|| named("--nsm", path))).transpose()?;
+        let socket = match &args.listen {
+            Some(path) => socket::listen(path).with_context(|| named("--listen", path))?,
+            None => {
+                socket::standard_input().ok_or_else(|| usage("standard input is no socket; name one with --listen"))?
+            }
+        };
+        consigner_keyholder::serve(Parts { socket, settings, master_key, watermarks, nsm })?;
+        Ok(Exit::Done)
+    }
+
+    fn read_settings(file: &Path) -> CommandResult<Settings> {
+        let bytes = std::fs::read(file).with_context(|| named("--settings", file))?;
+        Ok(serde_json::from_slice(&bytes).with_context(|| named("--settings", file))?)
+    }
+
+    fn named(flag: &str, path: &Path) -> String {
+        format!("{flag} {}", path.display())
+    }
 }

@@ -2,9 +2,18 @@
 
 use std::process::ExitCode;
 
+#[cfg(target_os = "linux")]
 fn main() -> ExitCode {
     if let Err(error) = consigner_keyholder::enclave::run() {
         consigner_base::output::line(&format!("consigner-enclave: {error}"));
     }
+    ExitCode::FAILURE
+}
+
+#[cfg(not(target_os = "linux"))]
+fn main() -> ExitCode {
+    consigner_base::output::line(
+        "consigner-enclave: an enclave runs Linux; build this program there with deploy/enclave/build",
+    );
     ExitCode::FAILURE
 }
