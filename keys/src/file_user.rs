@@ -92,6 +92,7 @@ impl Permissions {
 }
 
 /// The list of acl(5); empty where there is none.
+#[cfg(target_os = "linux")]
 fn acl(path: &Path) -> Vec<AclEntry> {
     let mut bytes = [0_u8; 4096];
     let length = rustix::fs::getxattr(path, "system.posix_acl_access", &mut bytes[..]).unwrap_or(0);
@@ -101,6 +102,12 @@ fn acl(path: &Path) -> Vec<AclEntry> {
         (u16::from_le_bytes([t0, t1]), u32::from(bits), u32::from_le_bytes([i0, i1, i2, i3]))
     };
     entries.iter().map(entry).collect()
+}
+
+/// The lists of macOS are of another kind and are not read, so the mode alone decides there.
+#[cfg(not(target_os = "linux"))]
+fn acl(_path: &Path) -> Vec<AclEntry> {
+    Vec::new()
 }
 
 #[cfg(test)]

@@ -44,6 +44,7 @@ pub mod keystore;
 pub mod loader;
 mod locked;
 pub mod memory;
+#[cfg(target_os = "linux")]
 pub mod nsm_ioctl;
 mod random;
 pub mod remote;

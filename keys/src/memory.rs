@@ -75,5 +75,5 @@ fn forbid_dumps() -> io::Result<()> {
 
 #[cfg(not(target_os = "linux"))]
 fn forbid_dumps() -> io::Result<()> {
-    Err(io::Error::from(io::ErrorKind::Unsupported))
+    Err(io::Error::new(io::ErrorKind::Unsupported, "to keep debuggers out, run this command on Linux"))
 }
