@@ -4,6 +4,13 @@ use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 use tokio::time::{Interval, MissedTickBehavior};
 
+// There is no default for other systems: whether a clock counts suspend must be looked up for each one. On macOS
+// `CLOCK_MONOTONIC` does, unlike on Linux.
+#[cfg(target_os = "linux")]
+const SINCE_BOOT: ClockId = ClockId::Boottime;
+#[cfg(target_os = "macos")]
+const SINCE_BOOT: ClockId = ClockId::Monotonic;
+
 /// A reading of the clock, comparable within one boot of the machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
 pub struct Instant {
@@ -15,12 +22,12 @@ pub struct Instant {
 impl Instant {
     /// Now.
     pub fn now() -> Self {
-        Self { since_boot: read(ClockId::Boottime), wall: read(ClockId::Realtime) }
+        Self { since_boot: read(SINCE_BOOT), wall: read(ClockId::Realtime) }
     }
 
     /// Time since this reading; zero if it is in the future.
     pub fn elapsed(self) -> Duration {
-        read(ClockId::Boottime).saturating_sub(self.since_boot)
+        read(SINCE_BOOT).saturating_sub(self.since_boot)
     }
 
     /// Time since then by whichever clock says more. A machine that was put back to a snapshot with its memory goes on
