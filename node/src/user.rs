@@ -146,10 +146,10 @@ fn running(pid: u32) -> Option<User> {
 
 /// The process that holds the lock on a file, from lines like `1: FLOCK ADVISORY WRITE 812 fd:01:1311 0 EOF`.
 fn lock_holder(file: &Path) -> Option<u32> {
-    let metadata = fs::metadata(file).ok()?;
-    let major = rustix::fs::major(metadata.dev());
-    let minor = rustix::fs::minor(metadata.dev());
-    let wanted = format!("{major:02x}:{minor:02x}:{}", metadata.ino());
+    let stat = rustix::fs::stat(file).ok()?;
+    let major = rustix::fs::major(stat.st_dev);
+    let minor = rustix::fs::minor(stat.st_dev);
+    let wanted = format!("{major:02x}:{minor:02x}:{}", stat.st_ino);
     fs::read_to_string("/proc/locks").ok()?.lines().find_map(|line| {
         let mut fields = line.split_whitespace().skip(4);
         let pid = fields.next()?.parse().ok()?;

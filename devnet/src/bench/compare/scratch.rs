@@ -14,7 +14,7 @@ use tempfile::TempDir;
 use tokio::process::{Child, Command};
 
 /// `statfs` types of tmpfs and ramfs, where fsync does nothing.
-const IN_MEMORY: [u32; 2] = [0x0102_1994, 0x8584_58f6];
+const IN_MEMORY: [i128; 2] = [0x0102_1994, 0x8584_58f6];
 
 /// Enough for 100,000 validators on a busy machine.
 const START_TIMEOUT: Duration = Duration::from_secs(900);
@@ -156,7 +156,7 @@ fn guard(pid: u32, stop: Signal) -> Option<Child> {
 
 /// Whether fsync in this directory reaches no disk.
 pub fn is_in_memory(dir: &Path) -> bool {
-    rustix::fs::statfs(dir).is_ok_and(|fs| IN_MEMORY.contains(&(fs.f_type as u32)))
+    rustix::fs::statfs(dir).is_ok_and(|fs| IN_MEMORY.contains(&i128::from(fs.f_type)))
 }
 
 /// Whether a directory is on a disk, and the user of Postgres can reach it.
