@@ -7,6 +7,9 @@ use std::process::ExitCode;
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+/// `OPEN_MAX` of macOS, where the hard limit is infinite but an infinite soft limit may be refused.
+const MACOS_OPEN_MAX: u64 = 10_240;
+
 fn main() -> ExitCode {
     raise_open_file_limit();
     consigner_cli::main()
@@ -15,6 +18,11 @@ fn main() -> ExitCode {
 /// Callers without a certificate can use up the usual soft limit of 1,024, and a node that cannot open a file must stop.
 fn raise_open_file_limit() {
     let limit = getrlimit(Resource::Nofile);
+    let wanted = match limit.maximum {
+        None if cfg!(target_os = "macos") => limit.current.map(|current| current.max(MACOS_OPEN_MAX)),
+        maximum => maximum,
+    };
+
     // A sandbox may forbid the call; the limit then stays as it is.
-    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).ok();
+    setrlimit(Resource::Nofile, Rlimit { current: wanted, ..limit }).ok();
 }
