@@ -2,6 +2,7 @@
 
 use crate::exit::{CommandResult, Exit};
 use crate::output;
+use crate::platform::require_linux;
 use clap::Args;
 use clap::builder::ArgPredicate;
 use consigner_devnet::bench::compare::{self, Others};
@@ -73,6 +74,8 @@ fn program(text: &str) -> Result<PathBuf, String> {
 
 /// Runs the command.
 pub fn main(args: BenchArgs) -> CommandResult {
+    require_linux("bench")?;
+
     let runtime = Builder::new_multi_thread().worker_threads(bench::load_threads()).enable_all().build()?;
     runtime.block_on(measure(args).boxed_local())
 }

@@ -1,6 +1,7 @@
 //! `consigner dev`: from flags to [`DevOptions`].
 
 use crate::exit::{CommandResult, Exit, usage};
+use crate::platform::require_linux;
 use clap::Args;
 use clap::builder::PossibleValuesParser;
 use consigner_devnet::dev::{self, DevError, DevOptions};
@@ -93,6 +94,8 @@ fn absolute(file: &Path) -> Result<PathBuf, String> {
 
 /// Runs the command.
 pub async fn main(args: DevArgs) -> CommandResult {
+    require_linux("dev")?;
+
     match dev::run(args.options().map_err(usage)?).await {
         Ok(()) => Ok(Exit::Done),
         Err(DevError::Usage(error)) => Err(usage(error)),

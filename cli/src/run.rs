@@ -2,6 +2,7 @@
 
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
+use crate::platform::require_linux;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use consigner_node::config::keys::{KEYS, Key};
@@ -125,6 +126,9 @@ pub fn main(args: &RunArgs) -> CommandResult {
     if args.dry_run {
         return Ok(super::config::check(&settings, &user, false, false));
     }
+
+    require_linux("run")?;
+
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     // Needed before any file is read; the preflight reports what is wrong with it.
     let early = config::resolve(&settings).ok().map(|loaded| loaded.config);
