@@ -14,7 +14,8 @@ const LAYERS: &[(&str, u8, &[&str])] = &[
     ("base", 0, &[]),
     ("rules", 0, &[]),
     ("net", 1, &["base"]),
-    ("keys", 1, &["base", "rules"]),
+    ("crypto", 0, &[]),
+    ("keys", 1, &["base", "rules", "crypto"]),
     ("keyholder", 2, &["base", "rules", "keys"]),
     ("storage", 1, &["base", "rules"]),
     ("raft", 2, &["base", "rules", "net", "storage"]),
@@ -36,11 +37,11 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("tokio-postgres-rustls", &["storage"]),
     ("x509-parser", &["net"]),
     // The oracle verifies signatures by other means than the code that it judges.
-    ("blst", &["keys", "chaos-tests"]),
+    ("blst", &["crypto", "keys", "chaos-tests"]),
     ("aes-gcm", &["keys"]),
     ("aes", &["keys"]),
     ("scrypt", &["keys"]),
-    ("pbkdf2", &["keys"]),
+    ("pbkdf2", &["crypto"]),
     ("bip39", &["keys"]),
     ("aws-config", &["keys"]),
     ("aws-sdk-kms", &["keys"]),
@@ -173,15 +174,15 @@ fn rules_depend_on_nothing_that_acts() {
 }
 
 #[test]
-fn unsafe_code_is_forbidden_but_in_keys() {
+fn unsafe_code_is_forbidden_but_in_keys_and_crypto() {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
     let workspace = std::fs::read_to_string(root.join("Cargo.toml")).unwrap();
     assert!(workspace.contains("unsafe_code = \"forbid\""));
     for (name, ..) in LAYERS {
         let manifest = std::fs::read_to_string(root.join(name).join("Cargo.toml")).unwrap();
         let lints = manifest.split("[lints").nth(1).unwrap_or_else(|| panic!("{name} has no [lints]"));
-        if *name == "keys" {
-            assert!(lints.contains("unsafe_code = \"deny\""), "keys denies unsafe code and excepts one file");
+        if ["crypto", "keys"].contains(name) {
+            assert!(lints.contains("unsafe_code = \"deny\""), "{name} denies unsafe code and names its exceptions");
         } else {
             assert!(lints.starts_with("]\nworkspace = true"), "{name} must take the lints of the workspace");
         }

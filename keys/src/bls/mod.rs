@@ -1,18 +1,14 @@
 //! BLS12-381 as Ethereum uses it: public keys in G1, signatures in G2.
 //!
-//! This is the only module that names blst. blst's safe interface hashes the message for
+//! This is the only module of this crate that names blst. blst's safe interface hashes the message for
 //! every signature, which is half of the cost, although since Electra all attesters of a slot sign the same root.
 #![expect(unsafe_code, reason = "blst offers signing of an already hashed root only through its C interface")]
 
 #[cfg(test)]
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod constant_time;
-mod curve;
-mod table;
 #[cfg(test)]
 mod tests;
-
-pub(crate) use table::Table;
 
 use blst::min_pk;
 use blst::{
@@ -170,6 +166,20 @@ impl fmt::Debug for HashedRoot {
     }
 }
 
+/// Multiples of a hashed root, with which many keys sign it quickly.
+pub(crate) struct Table(consigner_crypto::Table);
+
+impl Table {
+    pub(crate) fn of(root: &HashedRoot) -> Self {
+        Self(consigner_crypto::Table::of(&root.0))
+    }
+
+    fn multiply(&self, secrets: &[SecretKey]) -> Vec<blst_p2_affine> {
+        let scalars: Vec<&[u8; 32]> = secrets.iter().map(SecretKey::scalar).collect();
+        self.0.multiply(&scalars)
+    }
+}
+
 /// Hashes a signing root to the curve; 209 us of computation.
 #[must_use]
 pub fn hash_to_curve(root: &Root) -> HashedRoot {
@@ -183,7 +193,7 @@ pub(crate) fn sign_hashed(secret: &SecretKey, root: &HashedRoot) -> Signature {
 
 /// Signs the table's root with each secret; the results equal the plain signatures.
 pub(crate) fn sign_by_table(secrets: &[SecretKey], table: &Table) -> Vec<Signature> {
-    table.multiply(secrets).iter().map(|point| compress(&point.0)).collect()
+    table.multiply(secrets).iter().map(compress).collect()
 }
 
 fn multiply(secret: &SecretKey, root: &HashedRoot) -> blst_p2_affine {

@@ -47,7 +47,7 @@ fn tables_sign_as_blst_with_ten_thousand_random_keys() {
 
 #[test]
 fn tables_sign_as_blst_at_the_edges() {
-    let z = i128::from(curve::Z);
+    let z = i128::from(consigner_crypto::Z);
     // Secrets whose parts are at the ends of their range, equal to each other, or have the outermost digits.
     let parts = [0, 1, 0x0820_8208_2082_0820, 0x07df_7df7_df7d_f7df, z - 1];
     let by_parts = (0..parts.len().pow(4)).map(|choice| {

@@ -3,7 +3,6 @@
 use super::document::Field;
 use super::error::KeystoreError;
 use serde_json::{Value, json};
-use sha2::Sha256;
 use zeroize::Zeroizing;
 
 /// The memory limit of one decryption: four times what EIP-2335's own parameters take. No client writes keystores that
@@ -99,7 +98,7 @@ impl Kdf {
                 scrypt::scrypt(password, salt, &params, derived.as_mut_slice()).map_err(|_| refused())?;
             }
             Self::Pbkdf2 { c } => {
-                pbkdf2::pbkdf2_hmac::<Sha256>(password, salt, c, derived.as_mut_slice());
+                consigner_crypto::pbkdf2_sha256(password, salt, c, derived.as_mut_slice());
             }
         }
         Ok(derived)

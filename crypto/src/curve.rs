@@ -11,7 +11,7 @@ use std::sync::LazyLock;
 use zeroize::{DefaultIsZeroes, Zeroizing};
 
 /// The curve's parameter without its sign. The order of the group is `r = Z^4 - Z^2 + 1`.
-pub(super) const Z: u64 = 0xd201_0000_0001_0000;
+pub const Z: u64 = 0xd201_0000_0001_0000;
 
 /// A point in affine coordinates.
 #[derive(Clone, Copy, Default)]

@@ -23,11 +23,10 @@
 //! division is by shifts and masks, and the arithmetic is blst's, in constant time. blst's own multiplication by tables
 //! is not used, since it takes the digit for an address. Keys that sign together share inversions,
 //! whose values nobody sees. Digits and sums on the heap are erased here, those on the stack by the signing thread.
-//! `constant_time.rs` checks the compiled code, and says what it cannot see.
+//! `keys/src/bls/constant_time.rs` checks the compiled code, and says what it cannot see.
 
 use super::curve::{Point, Z, add_each, doublings, join_parts};
-use super::{HashedRoot, SecretKey};
-use blst::{blst_fr, blst_fr_add, blst_fr_rshift};
+use blst::{blst_fr, blst_fr_add, blst_fr_rshift, blst_p2, blst_p2_affine};
 use std::hint::black_box;
 use zeroize::{Zeroize as _, Zeroizing};
 
@@ -42,12 +41,12 @@ const OFFSET: blst_fr =
     blst_fr { l: [0x2dfe_0002_fffe_fffb, 0x60c8_cbf4_8a05_ec05, 0x06e9_631f_3b88_2b24, 0x6590_95ed_3196_1e25] };
 
 /// Row `j` holds the odd multiples of `64^j * P`.
-pub(crate) struct Table(Vec<[Point; MULTIPLES]>);
+pub struct Table(Vec<[Point; MULTIPLES]>);
 
 impl Table {
     /// Costs as much as two signatures without it.
-    pub(crate) fn of(root: &HashedRoot) -> Self {
-        let powers = doublings(&root.0, DIGITS * DIGIT_BITS);
+    pub fn of(root: &blst_p2) -> Self {
+        let powers = doublings(root, DIGITS * DIGIT_BITS);
         let times = |bit: usize| powers.iter().skip(bit).step_by(DIGIT_BITS).copied();
         // Each round adds an even multiple to all odd ones below it, which doubles their number.
         let mut multiples: Vec<Point> = times(0).collect();
@@ -60,7 +59,9 @@ impl Table {
     }
 
     /// Each secret times the root, in order. Several at once are cheaper, since they share five inversions.
-    pub(super) fn multiply(&self, secrets: &[SecretKey]) -> Vec<Point> {
+    ///
+    /// A secret is a little-endian number below the order of the group.
+    pub fn multiply(&self, secrets: &[&[u8; 32]]) -> Vec<blst_p2_affine> {
         let mut all_parts = Zeroizing::new(Vec::with_capacity(secrets.len() * PARTS));
         for secret in secrets {
             all_parts.extend_from_slice(parts(secret).as_slice());
@@ -78,7 +79,7 @@ impl Table {
             add_each(&mut lower[..upper.len()], upper);
             lines = lines.div_ceil(2);
         }
-        join_parts(&points[..width], PARTS)
+        join_parts(&points[..width], PARTS).into_iter().map(|point| point.0).collect()
     }
 }
 
@@ -86,8 +87,8 @@ impl Table {
 ///
 /// Six of their bits, `b`, stand for the digit `2 * b - 63`. That doubles a part and lowers it by `2^66 - 1`, which
 /// leads back to `k`. Four parts are enough, since `r < Z^4`.
-fn parts(secret: &SecretKey) -> Zeroizing<[u64; PARTS]> {
-    let (limbs, _) = secret.scalar().as_chunks();
+fn parts(secret: &[u8; 32]) -> Zeroizing<[u64; PARTS]> {
+    let (limbs, _) = secret.as_chunks();
     let mut number = blst_fr { l: std::array::from_fn(|limb| u64::from_le_bytes(limbs[limb])) };
     let at = &raw mut number;
     // SAFETY: both numbers are live and below `r`, and blst lets the result be an operand. Adding and halving modulo
