@@ -41,6 +41,16 @@ pub fn under_test() -> Result<PathBuf, BinaryError> {
     beside()
 }
 
+/// Links the debug build into `dir`, under the name that makes it support one more rules version.
+pub fn next_release(dir: &Path) -> std::io::Result<PathBuf> {
+    let profile = profile_dir().map_err(std::io::Error::other)?;
+    let debug_build = existing(profile.with_file_name("debug").join("consigner")).map_err(std::io::Error::other)?;
+
+    let link = dir.join("consigner-next-rules");
+    std::os::unix::fs::symlink(debug_build, &link)?;
+    Ok(link)
+}
+
 fn named() -> Option<PathBuf> {
     std::env::var_os(VARIABLE).map(PathBuf::from)
 }

@@ -1,6 +1,7 @@
 //! The `consigner` binary.
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
+use std::path::Path;
 use std::process::ExitCode;
 
 /// The system allocator takes a tenth of the CPU time of a signature.
@@ -12,6 +13,13 @@ const MACOS_OPEN_MAX: u64 = 10_240;
 
 fn main() -> ExitCode {
     raise_open_file_limit();
+
+    // Tests of upgrades need a binary with newer rules, and a second build would take minutes.
+    let name = std::env::args_os().next().unwrap_or_default();
+    if cfg!(debug_assertions) && Path::new(&name).ends_with("consigner-next-rules") {
+        consigner_rules::play_next_release();
+    }
+
     consigner_cli::main()
 }
 

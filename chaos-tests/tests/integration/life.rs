@@ -4,6 +4,7 @@
 use crate::common::disaster;
 use crate::common::growth;
 use crate::common::harness::{ATTACKED, Harness, first_epoch, goes_on, longest};
+use consigner_chaos::binary;
 use consigner_chaos::fleet::disk;
 use consigner_chaos::invariants::l1::RESUME_MAX;
 use consigner_chaos::invariants::life::{Era, judge_life};
@@ -11,11 +12,7 @@ use consigner_chaos::oracle::Phase;
 use consigner_chaos::scenario::probe;
 use consigner_chaos::storm::{Duties, Duty, Generator, Plan, Storm};
 use consigner_testkit::seed::seed;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
-
-/// Names the program of the next version, if one was built.
-const NEXT_BINARY: &str = "CONSIGNER_NEXT_BIN";
 
 /// Node ids needed for both clusters.
 const NODE_COUNT: u16 = 7;
@@ -162,10 +159,9 @@ async fn older_copy(harness: &mut Harness, members: &[u64], load: &Duties) {
 
 /// One node after the other, each of them ready before the next one stops.
 async fn upgraded(harness: &mut Harness, members: &[u64], load: &Duties) {
-    if let Some(next) = std::env::var_os(NEXT_BINARY).map(PathBuf::from) {
-        println!("upgrading to {}", next.display());
-        harness.fleet.upgrade(&next);
-    }
+    let next = binary::next_release(harness.fleet.dir()).unwrap();
+    harness.fleet.upgrade(&next);
+
     for id in members {
         let rest: Vec<u64> = members.iter().copied().filter(|other| other != id).collect();
         harness.targets.set(&rest);

@@ -1,10 +1,8 @@
 //! Three nodes are upgraded under load to a binary with newer rules, one at a time, and one is rolled back. No duty
 //! fails, no node applies rules that another member does not know, and no signatures conflict.
-//!
-//! `CONSIGNER_NEXT_BIN` names the next binary: a copy of `cargo build --bin consigner --features
-//! consigner-cli/next-rules`. Without it the test is skipped and says so.
 
 use crate::common::harness::{ATTACKED, Harness, PERFORMING, first_epoch, goes_on, key, longest};
+use consigner_chaos::binary;
 use consigner_chaos::invariants::l1::RESUME_MAX;
 use consigner_chaos::invariants::life::{Era, judge_life};
 use consigner_chaos::storm::Duties;
@@ -14,9 +12,6 @@ use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::time::Duration;
-
-/// Names the next binary.
-const VARIABLE: &str = "CONSIGNER_NEXT_BIN";
 
 /// The newest rules of the next binary.
 const NEXT: u64 = RULES_VERSION as u64 + 1;
@@ -31,8 +26,8 @@ const WAY_OUT: &str = "run a newer binary";
 
 #[tokio::test]
 async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
-    let Some(next) = next_binary() else { return };
     let mut harness = Harness::found(3, &MEMBERS, "").await;
+    let next = binary::next_release(harness.fleet.dir()).unwrap();
     let old = harness.fleet.binary().to_owned();
     let load = harness.duties(first_epoch(&harness.chain));
     goes_on(&load).await;
@@ -73,16 +68,6 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     harness.targets.set(&MEMBERS);
     goes_on(&load).await;
     judged(harness, load).await;
-}
-
-/// The next binary, or `None` after saying plainly that there is none.
-fn next_binary() -> Option<PathBuf> {
-    let Some(path) = std::env::var_os(VARIABLE).map(PathBuf::from) else {
-        println!("SKIPPED: {VARIABLE} names no next binary to roll to (.ci/run builds one)");
-        return None;
-    };
-    assert!(path.is_file(), "{VARIABLE} names {}, which is not there", path.display());
-    Some(path)
 }
 
 /// SIGTERM, then a start from the fleet's binary; clients know that the node is being rolled only by its `/ready`.

@@ -126,7 +126,7 @@ pub(super) fn cluster_options(
             config.preferred_leader,
         ),
         join_token: join_token::reader(config.node.join_token_file.clone()),
-        rules_max: config.rules_max.map_or(consigner_rules::RULES_VERSION, NonZeroU32::get),
+        rules_max: config.rules_max.map_or(consigner_rules::supported_rules(), NonZeroU32::get),
         accept_digest: config.accept_digest,
         floor_at: Arc::new(move |ms| floor_of_running_epoch(clock.as_deref()?, ms)),
         on_fatal,

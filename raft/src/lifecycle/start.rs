@@ -96,7 +96,7 @@ impl Cluster {
         let cluster = Self(Arc::new(Handles {
             local: LocalNode {
                 member: Member { incarnation: recovered.boot.incarnation_hex(), ..options.member },
-                rules_max: options.rules_max.min(consigner_rules::RULES_VERSION),
+                rules_max: options.rules_max.min(consigner_rules::supported_rules()),
                 describe: options.describe,
                 join_token: options.join_token,
             },

@@ -71,7 +71,7 @@ impl Cluster {
         Identified {
             node,
             member,
-            rules_max: consigner_rules::RULES_VERSION,
+            rules_max: consigner_rules::supported_rules(),
             fresh: self.consensus.is_fresh(),
             version: env!("CARGO_PKG_VERSION").to_owned(),
             join_proof,

@@ -7,7 +7,7 @@ use crate::proposals::propose::ProposeError;
 use crate::types::{Leadership, NodeStatus};
 use consigner_base::error::one_line;
 use consigner_rules::primitives::InstanceId;
-use consigner_rules::{Command, Outcome, RULES_VERSION};
+use consigner_rules::{Command, Outcome, supported_rules};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -41,10 +41,10 @@ pub async fn raise_rules(cluster: Cluster) {
             continue;
         }
         let current = cluster.read(|state| state.rules_version());
-        if current < RULES_VERSION {
+        if current < supported_rules() {
             let known = known_to_all(&cluster.rules_known().await);
             if let Some(version) = known.filter(|known| *known > current) {
-                raise(&cluster, version.min(RULES_VERSION)).await;
+                raise(&cluster, version.min(supported_rules())).await;
             }
         }
         if cluster.read(|state| state.instance().is_none()) {
@@ -133,9 +133,9 @@ impl Cluster {
         }
         for command in commands {
             if let Command::RaiseRules { version } = command
-                && *version > RULES_VERSION
+                && *version > supported_rules()
             {
-                return Err(Failure::NeedsRules { needed: *version, current: RULES_VERSION });
+                return Err(Failure::NeedsRules { needed: *version, current: supported_rules() });
             }
         }
         Ok(())

@@ -46,7 +46,7 @@ impl State {
     pub fn reborn(self, rebirth: Rebirth) -> Self {
         let cluster = Cluster {
             identity: Some(rebirth.identity),
-            rules_version: super::RULES_VERSION,
+            rules_version: super::supported_rules(),
             policy_version: self.cluster.policy_version.saturating_add(1),
             high_watermark: self.cluster.high_watermark,
         };

@@ -41,7 +41,7 @@ pub use floor::Rebirth;
 pub use nodes::NodeRecord;
 pub use records::CorruptRecord;
 use rules::INITIAL_RULES_VERSION;
-pub use rules::{RULES_VERSION, TooNew};
+pub use rules::{RULES_VERSION, TooNew, play_next_release, supported_rules};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

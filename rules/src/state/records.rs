@@ -22,7 +22,7 @@
 //! form.
 
 use super::digest::Digest;
-use super::{Cluster, HeldFloor, HeldPolicy, NodeRecord, RULES_VERSION, Record, State};
+use super::{Cluster, HeldFloor, HeldPolicy, NodeRecord, Record, State, supported_rules};
 use crate::archive::ArchiveCursor;
 use crate::codec::{self, DecodeError};
 use crate::command::{AuditAnchor, DataKey, JoinToken, NodePosition, SealedKey};
@@ -65,7 +65,10 @@ pub enum CorruptRecord {
     #[error("state record of kind '{0}' is stored under another record's key")]
     Misplaced(char),
     /// The state uses a rules version unknown to this binary, whose verdicts could differ from other nodes'.
-    #[error("the state asks for rules version {found}, this binary knows up to {RULES_VERSION}; run a newer binary")]
+    #[error(
+        "the state asks for rules version {found}, this binary knows up to {}; run a newer binary",
+        supported_rules()
+    )]
     NewerRules {
         /// The version that the state asks for.
         found: u32,
@@ -180,7 +183,7 @@ impl State {
                 first = state.load(key, value).err().or(first);
             }
         }
-        if state.cluster.rules_version > RULES_VERSION {
+        if state.cluster.rules_version > supported_rules() {
             return Err(CorruptRecord::NewerRules { found: state.cluster.rules_version });
         }
         match first {

@@ -5,8 +5,9 @@ use super::apply::Step;
 use super::{Cluster, State, records};
 use crate::command::{Change, Command, CommandBatch, Outcome, Rejection};
 use crate::primitives::InstanceId;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-/// The newest rules version that this binary supports. It must not apply commands to a state with a higher one.
+/// The newest rules version that is defined.
 ///
 /// | rules | added |
 /// |---|---|
@@ -14,8 +15,22 @@ use crate::primitives::InstanceId;
 /// | 2 | join tokens, node records, positions, the floor after a restore |
 /// | 3 | the archive cursor; records name the node that received the request |
 /// | 4 | the instance |
-/// | 5 | nothing: the cargo feature `next-rules` builds the "next" binary of the tests |
-pub const RULES_VERSION: u32 = if cfg!(feature = "next-rules") { 5 } else { 4 };
+pub const RULES_VERSION: u32 = 4;
+
+static PLAYS_NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
+
+/// The newest rules version that this process supports. It must not apply commands to a state with a higher one.
+///
+/// In a release build this is always [`RULES_VERSION`].
+#[must_use]
+pub fn supported_rules() -> u32 {
+    RULES_VERSION + u32::from(cfg!(debug_assertions) && PLAYS_NEXT_RELEASE.load(Ordering::Relaxed))
+}
+
+/// For tests of upgrades: makes a debug build support one more rules version, which changes no rule.
+pub fn play_next_release() {
+    PLAYS_NEXT_RELEASE.store(true, Ordering::Relaxed);
+}
 
 /// The rules version of every new cluster; never raised along with [`RULES_VERSION`].
 ///
@@ -25,7 +40,10 @@ pub(super) const INITIAL_RULES_VERSION: u32 = 1;
 
 /// A batch that raises the rules beyond this binary's, whose verdicts could then differ from other nodes'.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
-#[error("the cluster moves to rules version {found}, this binary knows up to {RULES_VERSION}; run a newer binary")]
+#[error(
+    "the cluster moves to rules version {found}, this binary knows up to {}; run a newer binary",
+    supported_rules()
+)]
 pub struct TooNew {
     /// The version that the batch asks for.
     pub found: u32,
@@ -54,7 +72,7 @@ impl State {
             Some(*version)
         });
         match asked.max() {
-            Some(found) if found > RULES_VERSION => Err(TooNew { found }),
+            Some(found) if found > supported_rules() => Err(TooNew { found }),
             Some(_) | None => Ok(()),
         }
     }
