@@ -5,8 +5,11 @@ use crate::common::harness::{ATTACKED, Harness, PERFORMING, first_epoch, goes_on
 use consigner_chaos::binary;
 use consigner_chaos::invariants::l1::RESUME_MAX;
 use consigner_chaos::invariants::life::{Era, judge_life};
+use consigner_chaos::oracle::Content;
 use consigner_chaos::storm::Duties;
 use consigner_rules::RULES_VERSION;
+use consigner_testkit::need;
+use consigner_testkit::wait::Deadline;
 use consigner_testkit::wait::until;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -68,6 +71,51 @@ async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     harness.targets.set(&MEMBERS);
     goes_on(&load).await;
     judged(harness, load).await;
+}
+
+#[tokio::test]
+#[ignore = "needs a build of the last release"]
+async fn the_last_release_and_this_version_sign_together_whichever_leads() {
+    let previous = std::env::var_os("CONSIGNER_PREVIOUS_BIN").map(PathBuf::from);
+    let previous = need::require("previous-release", previous, "set CONSIGNER_PREVIOUS_BIN, as .ci/scheduled does");
+
+    let mut harness = Harness::idle(3, &MEMBERS, "").await;
+    let current = harness.fleet.binary().to_owned();
+    harness.fleet.upgrade(&previous);
+    harness.form(&MEMBERS.map(|id| harness.node_config(id))).await;
+    let load = harness.duties(first_epoch(&harness.chain));
+
+    let epoch = first_epoch(&harness.chain);
+    let mut signed = Vec::new();
+    harness.fleet.upgrade(&current);
+    for upgraded in MEMBERS {
+        roll(&mut harness, &load, upgraded).await;
+
+        // Node 1 is upgraded first and node 3 last, so each version leads each mixture.
+        for leader in [1, 3] {
+            make_leader(&harness, leader).await;
+            let source = epoch + signed.len() as u64;
+            let vote = Content::Attestation { source, target: source + 1 };
+            signed.push(vote);
+
+            for node in MEMBERS {
+                assert_eq!(harness.verdict(node, vote, 1).await, 200, "node {node} under leader {leader}");
+                for vote in &signed {
+                    assert_eq!(harness.verdict(node, *vote, 2).await, 412, "node {node} under leader {leader}");
+                }
+            }
+        }
+    }
+
+    judged(harness, load).await;
+}
+
+async fn make_leader(harness: &Harness, id: u64) {
+    let deadline = Deadline::default();
+    while harness.leader(&MEMBERS).await != id {
+        let output = harness.fleet.cli(&MEMBERS).run(&["cluster", "transfer-leader", &id.to_string()], &[]).await;
+        deadline.pause(format!("node {id} does not lead: {output:?}")).await;
+    }
 }
 
 /// SIGTERM, then a start from the fleet's binary; clients know that the node is being rolled only by its `/ready`.

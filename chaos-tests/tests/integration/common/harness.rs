@@ -9,6 +9,7 @@ use consigner_chaos::oracle::{Content, Evidence, Fault, History, Phase, Reply, R
 use consigner_chaos::storm::{Chain, Duties, Duty, Steady, Targets};
 use consigner_keys::development::interop_secret;
 use consigner_rules::{Epoch, PublicKey};
+use consigner_testkit::wait::Deadline;
 use consigner_testkit::wait::until;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -227,6 +228,17 @@ impl Harness {
         match self.recorder.ask(node, &message, Agent::Unknown, Phase::Storm).await {
             Some(Reply::Answer { status, .. }) => Some(status),
             _ => None,
+        }
+    }
+
+    /// Like [`Harness::asked`], but asks again while the cluster cannot decide.
+    pub async fn verdict(&self, node: u64, content: Content, root: u64) -> u16 {
+        let deadline = Deadline::default();
+        loop {
+            match self.asked(node, content, root).await {
+                None | Some(503) => deadline.pause(format!("no verdict of node {node} on {content}")).await,
+                Some(status) => return status,
+            }
         }
     }
 
