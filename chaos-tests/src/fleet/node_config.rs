@@ -14,6 +14,8 @@ pub struct NodeConfig {
     pub cluster_id: String,
     /// Port of the API; peers and metrics have the next two.
     pub port: u16,
+    /// The port on which it listens for peers, if a relay has the one that it advertises.
+    pub peer_listen: Option<u16>,
     /// Name of its network.
     pub network: String,
     /// The section `keys.sealer`, in one line.
@@ -42,6 +44,7 @@ impl NodeConfig {
             node,
             cluster_id,
             port,
+            peer_listen: None,
             network: "mainnet".to_owned(),
             sealer: "{local: {key-file: ../sealing.key}}".to_owned(),
             keys: String::new(),
@@ -130,6 +133,7 @@ impl NodeConfig {
         let token =
             token.map_or_else(String::new, |file| format!(", join-token-file: {:?}", file.display().to_string()));
         let peer = self.peer_addr();
+        let peer_listen = self.peer_listen.unwrap_or(port + 1);
         let metrics = port + 2;
         let url = self.api_url();
         format!(
@@ -144,7 +148,7 @@ api:
   admins: [dev-admin]
   balancers: {balancers:?}
 peer:
-  listen: {peer}
+  listen: 127.0.0.1:{peer_listen}
   advertise: {peer}
   tls: {{cert: ../node{node}/peer.pem, key: ../node{node}/peer-key.pem, ca: ../certs/peers-ca.pem}}
 metrics: {{listen: "127.0.0.1:{metrics}"}}

@@ -44,7 +44,12 @@ pub struct Relay {
 impl Relay {
     /// Starts relaying.
     pub async fn start(route: Route) -> io::Result<Self> {
-        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+        Self::start_on(0, route).await
+    }
+
+    /// Starts relaying on a given port.
+    pub async fn start_on(port: u16, route: Route) -> io::Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port)).await?;
         let address = listener.local_addr()?;
         let open = Arc::new(AtomicUsize::new(0));
         let task = tokio::spawn(accept(listener, route, open.clone()));
@@ -88,6 +93,8 @@ async fn carry(mut client: TcpStream, route: Route) -> io::Result<()> {
     let socket = TcpSocket::new_v4()?;
     socket.bind(SocketAddr::new(IpAddr::V4(route.from), 0))?;
     let mut node = socket.connect(route.to).await?;
+    client.set_nodelay(true)?;
+    node.set_nodelay(true)?;
     if let Some(named) = route.on_behalf_of {
         node.write_all(&header(SocketAddrV4::new(named, 40_000), route.to)).await?;
     }

@@ -6,6 +6,7 @@ mod common;
 mod archive;
 mod cluster_end;
 mod conflicts;
+mod cut_links;
 mod deletion;
 mod elections;
 mod keyholder;
