@@ -11,7 +11,8 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
-use tokio::sync::watch;
+use tokio::sync::futures::Notified;
+use tokio::sync::{Notify, watch};
 use tokio::time::timeout_at;
 
 /// The instance that a node named in its last response.
@@ -39,6 +40,7 @@ pub(crate) struct InstancePin {
     known: Mutex<PinState>,
     /// Whether every endpoint has been probed.
     settled: watch::Sender<bool>,
+    newly_pinned: Notify,
 }
 
 #[derive(Debug)]
@@ -60,7 +62,7 @@ pub(crate) struct ForeignEndpoint {
 impl InstancePin {
     pub(crate) fn new(nodes: usize) -> Self {
         let known = PinState { pinned: None, seen: vec![SeenInstance::Pending; nodes] };
-        Self { known: Mutex::new(known), settled: watch::Sender::new(nodes == 0) }
+        Self { known: Mutex::new(known), settled: watch::Sender::new(nodes == 0), newly_pinned: Notify::new() }
     }
 
     /// Records the instance that a node named. Returns the endpoints newly found to be foreign.
@@ -75,7 +77,14 @@ impl InstancePin {
         if known.seen.contains(&SeenInstance::Pending) {
             return Vec::new();
         }
-        known.pinned = known.pinned.or_else(|| known.most_named());
+
+        if known.pinned.is_none()
+            && let Some(instance) = known.most_named()
+        {
+            known.pinned = Some(instance);
+            self.newly_pinned.notify_waiters();
+        }
+
         let first = !self.settled.send_replace(true);
         let news = if first { 0..known.seen.len() } else { node..node + 1 };
         news.filter_map(|node| known.foreign_endpoint(node)).collect()
@@ -85,6 +94,11 @@ impl InstancePin {
     pub(crate) async fn settled(&self, deadline: Instant) -> bool {
         let mut settled = self.settled.subscribe();
         timeout_at(deadline.into(), settled.wait_for(|settled| *settled)).await.is_ok_and(|settled| settled.is_ok())
+    }
+
+    /// Completes if an instance is pinned after this call.
+    pub(crate) fn newly_pinned(&self) -> Notified<'_> {
+        self.newly_pinned.notified()
     }
 
     /// The header that names the pinned instance in a request. A node of another instance refuses before it signs.

@@ -3,6 +3,7 @@
 //! Without it, a duty would be the first to notice a frozen node.
 
 use super::dispatch::Dispatcher;
+use super::pin::InstancePin;
 use consigner_base::error::one_line;
 use http::StatusCode;
 use std::sync::Arc;
@@ -16,9 +17,20 @@ const DEADLINE: Duration = Duration::from_secs(1);
 
 /// Probes one node for ever.
 pub(super) async fn keep_warm(dispatcher: Arc<Dispatcher>, node: usize) {
+    repeat(dispatcher.nodes.pin(), || probe(&dispatcher, node)).await;
+}
+
+/// Pinning excludes every node that last answered without an instance, although it has most likely got one since. So
+/// it is probed again at once: if it leads, requests would otherwise wait for the rest of the interval.
+async fn repeat<F: Future>(pin: &InstancePin, mut probe: impl FnMut() -> F) {
     loop {
-        probe(&dispatcher, node).await;
-        tokio::time::sleep(INTERVAL).await;
+        let newly_pinned = pin.newly_pinned();
+        probe().await;
+
+        tokio::select! {
+            () = tokio::time::sleep(INTERVAL) => {}
+            () = newly_pinned => {}
+        }
     }
 }
 
@@ -48,5 +60,40 @@ async fn learn_leader(dispatcher: &Dispatcher, node: usize) {
     let leads = matches!(dispatcher.probe(node, "/leader", DEADLINE).await, Ok(StatusCode::OK));
     if leads && !nodes.pin().is_foreign(node) && nodes.prefer(node) {
         tracing::info!(node = nodes.url(node), "now asked first: it leads");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::pin::SeenInstance;
+    use consigner_rules::primitives::InstanceId;
+    use std::cell::Cell;
+    use tokio::time::{sleep, timeout};
+
+    #[tokio::test(start_paused = true)]
+    async fn pinning_an_instance_does_not_exclude_the_other_nodes_for_an_interval() {
+        // Node 1 names the instance while an older answer of node 0 is under way, or just after it has arrived.
+        for upgraded_after in [5, 15].map(Duration::from_millis) {
+            let pin = InstancePin::new(2);
+            let cluster = Cell::new(SeenInstance::Unnamed);
+            pin.note(0, cluster.get());
+            pin.note(1, cluster.get());
+
+            let probes = repeat(&pin, || async {
+                let answer = cluster.get();
+                sleep(Duration::from_millis(10)).await;
+                pin.note(0, answer);
+            });
+            let upgrade = async {
+                sleep(upgraded_after).await;
+                cluster.set(SeenInstance::Instance(InstanceId([1; 16])));
+                pin.note(1, cluster.get());
+                assert!(pin.is_foreign(0));
+            };
+            let _never_ends = tokio::join!(timeout(INTERVAL / 10, probes), upgrade);
+
+            assert!(!pin.is_foreign(0), "upgraded after {upgraded_after:?}");
+        }
     }
 }

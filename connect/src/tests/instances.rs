@@ -66,7 +66,7 @@ async fn a_signature_of_a_node_that_changed_sides_does_not_get_out() {
 async fn a_cluster_that_gets_its_instance_is_served_on() {
     let world = World::new();
     let (first, second) = (FakeNode::start(&world, SIGNED).await, FakeNode::start(&world, SIGNED).await);
-    let sidecar = sidecar(&world, &[&first, &second]).await;
+    let sidecar = world.sidecar(&[&first, &second]).await;
     assert!(is_signed(&world.sign(&sidecar).await));
     assert!(!first.seen()[0].headers.contains_key(INSTANCE_HEADER));
     first.join(OURS);
@@ -74,5 +74,11 @@ async fn a_cluster_that_gets_its_instance_is_served_on() {
     for _ in 0..3 {
         assert!(is_signed(&world.sign(&sidecar).await));
     }
-    assert_eq!(first.seen().last().unwrap().headers[INSTANCE_HEADER], OURS);
+
+    // Either node may have been the first to name the instance, and is then the one that is asked. Only the request
+    // that brought the news can lack the header.
+    let requests = [first.seen(), second.seen()].concat();
+    let named: Vec<_> = requests.iter().filter_map(|request| request.headers.get(INSTANCE_HEADER)).collect();
+    assert_eq!(requests.len(), 4);
+    assert!(named == [OURS; 2] || named == [OURS; 3], "{named:?}");
 }
