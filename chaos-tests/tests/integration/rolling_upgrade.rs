@@ -113,7 +113,7 @@ async fn the_last_release_and_this_version_sign_together_whichever_leads() {
 async fn make_leader(harness: &Harness, id: u64) {
     let deadline = Deadline::default();
     while harness.leader(&MEMBERS).await != id {
-        let output = harness.fleet.cli(&MEMBERS).run(&["cluster", "transfer-leader", &id.to_string()], &[]).await;
+        let output = harness.fleet.cli(&MEMBERS).run(&["cluster", "transfer-leader"], &["--to", &id.to_string()]).await;
         deadline.pause(format!("node {id} does not lead: {output:?}")).await;
     }
 }
