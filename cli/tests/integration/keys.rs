@@ -526,8 +526,7 @@ async fn a_node_that_cannot_open_the_keys_is_not_ready_and_says_why() {
 async fn until_not_ready(node: &ClusterClient) -> String {
     let deadline = Deadline::default();
     loop {
-        let deadline = Duration::from_secs(5);
-        if let Ok(answer) = node.call(Method::GET, "/ready", &[], bytes::Bytes::new(), deadline).await
+        if let Ok(answer) = node.call(Method::GET, "/ready", &[], bytes::Bytes::new(), Duration::from_secs(5)).await
             && answer.response.status == StatusCode::SERVICE_UNAVAILABLE
             && answer.message().contains("key")
         {
