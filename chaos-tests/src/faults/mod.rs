@@ -35,6 +35,8 @@ pub enum Kind {
 
 /// Everything that a fault acts on.
 pub struct FaultContext<'c> {
+    /// The seed of the run.
+    pub seed: u64,
     /// The processes.
     pub cluster: &'c Cluster,
     /// Sends requests to the nodes.

@@ -235,8 +235,14 @@ async fn break_and_heal(
     let validators = options.validators;
     let rounds_per_second = options.rounds_per_second;
     let storm = Storm::start(recorder.clone(), generator, &Plan { seed, validators, rounds_per_second });
-    let mut field =
-        FaultContext { cluster, recorder: recorder.clone(), watch, storm: storm.challenger(), faults: Vec::new() };
+    let mut field = FaultContext {
+        seed,
+        cluster,
+        recorder: recorder.clone(),
+        watch,
+        storm: storm.challenger(),
+        faults: Vec::new(),
+    };
     let faults = options.scenario.faults(seed);
     let outcome = async {
         let enough = if options.scenario.is_deletion() { CALM_BESIDE_A_RUSH } else { CALM_SUCCESSES };

@@ -11,6 +11,7 @@ use consigner_chaos::oracle::{Fault, RequestRecorder};
 use consigner_chaos::perimeter::Subject;
 use consigner_chaos::storm::rush::{CALM, everything};
 use consigner_chaos::storm::{Rush, Steady};
+use consigner_testkit::seed::seed;
 use consigner_testkit::wait::until;
 use rustix::process::Signal;
 use std::sync::Arc;
@@ -89,7 +90,8 @@ impl<'w> Leaver<'w> {
     }
 
     async fn leaves(&self, inside: &[&str], frozen: Frozen) {
-        let (chain, seed) = (&self.world.chain, u64::from(std::process::id()));
+        let chain = &self.world.chain;
+        let seed = seed();
         let everything = everything(chain, key(self.number), chain.modern_epoch() + 10, seed).unwrap();
         let mut rush = Rush::start(&self.recorder, &everything, CLIENTS, CALM);
         self.until_answered(&NODES, self.now(), 200).await;

@@ -150,7 +150,7 @@ impl Stage<'_, '_> {
         // The frozen node's log ends before this import.
         let behind = self.states().await.iter().filter_map(|state| state.applied_index).max();
         let behind = behind.ok_or_else(|| broken("the status", "no node reports an applied index"))?;
-        let messages = everything(&self.chain, key, self.chain.modern_epoch(), self.seed);
+        let messages = everything(&self.chain, key, self.chain.modern_epoch(), self.field.seed);
         let writers =
             Rush::start(&self.field.recorder, &messages.map_err(|error| broken("a message", error))?, WRITERS, CALM);
         let until = Instant::now() + HEAL_MAX;

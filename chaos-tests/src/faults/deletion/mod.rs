@@ -55,16 +55,13 @@ struct Stage<'f, 'c> {
     manager: KeyManager,
     chain: Chain,
     locked: LockedKey,
-    /// Seed of the messages.
-    seed: u64,
 }
 
 pub(super) async fn run(field: &mut FaultContext<'_>, disturbance: Disturbance) -> Result<(), FaultError> {
     let manager = KeyManager::new(field.recorder.clone());
     let chain = Chain::mainnet().ok_or_else(|| broken("mainnet", "unknown to the rules"))?;
     let locked = LockedKey::new(&interop_secret(KEY), "a password").map_err(|error| broken("a keystore", error))?;
-    let seed = u64::from(std::process::id());
-    let mut stage = Stage { field, manager, chain, locked, seed };
+    let mut stage = Stage { field, manager, chain, locked };
     let marks = stage.come_with_a_history().await?;
     let rush = stage.everybody_asks(&marks).await?;
     let deleted = disturbance::run(&mut stage, disturbance, rush).await?;
@@ -131,7 +128,7 @@ impl Stage<'_, '_> {
     async fn everybody_asks(&self, marks: &Marks) -> Result<Rush, FaultError> {
         let begun = self.field.now();
         let above = marks.target.map_or(0, |(target, _)| target) + EPOCHS_OF_HISTORY;
-        let everything = everything(&self.chain, self.key(), above, self.seed);
+        let everything = everything(&self.chain, self.key(), above, self.field.seed);
         let rush =
             Rush::start(&self.field.recorder, &everything.map_err(|error| broken("a message", error))?, CLIENTS, CALM);
         self.until_answered(begun, SIGNED_MIN / self.nodes().len(), |status| status == 200).await?;
