@@ -15,7 +15,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Idle connections kept per node: as many as requests that a storm has under way on it.
-const IDLE_PER_NODE: usize = 128;
+const IDLE_PER_NODE: usize = 256;
+
+/// Half of the handshakes that a node allows one address at once.
+const HANDSHAKES_AT_ONCE: usize = 32;
 
 /// Idle connections kept per node for admin calls.
 const IDLE_OPERATOR: usize = 4;
@@ -138,6 +141,20 @@ impl RequestRecorder {
     pub async fn look(&self, url: &str, path: &str) -> Result<Response, ClientError> {
         let headers = [(ACCEPT, HeaderValue::from_static("application/json"))];
         self.admin.request(Method::GET, &format!("{url}{path}"), &headers, Bytes::new(), LOOK_DEADLINE).await
+    }
+
+    /// Opens about `count` connections to a node, a few at a time, for a burst of requests.
+    ///
+    /// If the burst opened them itself, a slow node would take it for a flood of handshakes and reset some.
+    pub async fn open_connections(&self, node: u64, count: usize) {
+        let Some(address) = self.nodes.iter().find(|address| address.node == node) else { return };
+        let url = format!("{}/upcheck", address.url);
+
+        // Each round occupies the connections of the earlier ones.
+        for round in 1..=count.div_ceil(HANDSHAKES_AT_ONCE) {
+            let request = |_| self.signer.request(Method::GET, &url, &[], Bytes::new(), LOOK_DEADLINE);
+            futures::future::join_all((0..round * HANDSHAKES_AT_ONCE).map(request)).await;
+        }
     }
 
     /// Sends any request, with a JSON body and the operator's certificate.

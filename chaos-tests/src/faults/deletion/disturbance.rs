@@ -71,6 +71,7 @@ pub(super) async fn run(stage: &mut Stage<'_, '_>, what: Disturbance, mut rush: 
 
 async fn frozen(stage: &mut Stage<'_, '_>, what: Disturbance, mut rush: Rush) -> Result<(Deleted, Rush), FaultError> {
     let victim = stage.victim().await?;
+    stage.field.recorder.open_connections(victim.0, BURST).await;
     rush.burst(victim.0, BURST);
     // Half of the burst is answered, so the rest is spread over all stages of signing.
     stage.until_node_answered(victim.0, stage.field.now(), BURST / 2, |_| true).await?;
@@ -102,6 +103,7 @@ async fn frozen(stage: &mut Stage<'_, '_>, what: Disturbance, mut rush: Rush) ->
 
 async fn hiccup(stage: &mut Stage<'_, '_>, rush: &mut Rush) -> Result<Deleted, FaultError> {
     let victim = stage.victim().await?;
+    stage.field.recorder.open_connections(victim.0, BURST).await;
     rush.burst(victim.0, BURST);
     stage.until_node_answered(victim.0, stage.field.now(), BURST / 2, |_| true).await?;
     rush.burst(victim.0, BURST);
