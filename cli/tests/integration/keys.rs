@@ -522,13 +522,13 @@ async fn a_node_that_cannot_open_the_keys_is_not_ready_and_says_why() {
     eventually("the end of dev", || running.is_over().then_some(()));
 }
 
-/// The reason of a node that is up but not ready because of its keys.
+/// The reason of a node that is up but not ready because it cannot open its keys.
 async fn until_not_ready(node: &ClusterClient) -> String {
     let deadline = Deadline::default();
     loop {
         if let Ok(answer) = node.call(Method::GET, "/ready", &[], bytes::Bytes::new(), Duration::from_secs(5)).await
             && answer.response.status == StatusCode::SERVICE_UNAVAILABLE
-            && answer.message().contains("key")
+            && answer.message().contains("keys wait")
         {
             return answer.message();
         }
