@@ -3,7 +3,7 @@
 use crate::common::harness::{Harness, first_epoch};
 use consigner_chaos::fleet::NodeConfig;
 use consigner_chaos::oracle::Content;
-use consigner_chaos::perimeter::{Relay, Route};
+use consigner_chaos::perimeter::relay::{Relay, Route};
 use consigner_testkit::ports::reserve_port;
 use consigner_testkit::wait::until;
 use futures::future::join_all;
