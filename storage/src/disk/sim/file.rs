@@ -4,7 +4,7 @@ use std::io::{self, ErrorKind};
 use std::path::PathBuf;
 use std::sync::MutexGuard;
 
-use super::world::{ENOSPC, Pending, World, put};
+use super::world::{ENOSPC, Pending, World, put, set_len};
 use super::{Fault, SimDisk};
 use crate::disk::{DiskFile, DiskLock};
 
@@ -68,7 +68,7 @@ impl DiskFile for SimFile {
         for op in pending {
             match op {
                 Pending::Write { offset, bytes } => put(&mut inode.durable, offset, &bytes),
-                Pending::SetLen(len) => inode.durable.resize(len, 0),
+                Pending::SetLen(len) => set_len(&mut inode.durable, len),
             }
         }
         Ok(())
@@ -83,7 +83,7 @@ impl DiskFile for SimFile {
         world.step(None)?;
         let len = usize::try_from(len).map_err(io::Error::other)?;
         let inode = world.inode(self.inode)?;
-        inode.current.resize(len, 0);
+        set_len(&mut inode.current, len);
         inode.pending.push(Pending::SetLen(len));
         Ok(())
     }

@@ -154,7 +154,7 @@ impl World {
                 if mode < 2
                     && let Some(inode) = self.inodes.get_mut(number)
                 {
-                    inode.durable.resize(len, 0);
+                    set_len(&mut inode.durable, len);
                 }
                 return;
             }
@@ -192,7 +192,7 @@ fn sectors(offset: usize, len: usize) -> Vec<(usize, usize)> {
 pub(super) fn put(content: &mut Vec<u8>, offset: usize, bytes: &[u8]) {
     let end = offset + bytes.len();
     if content.len() < end && !bytes.is_empty() {
-        content.resize(end, 0);
+        set_len(content, end);
     }
     if let Some(place) = content.get_mut(offset..end) {
         place.copy_from_slice(bytes);
@@ -227,3 +227,9 @@ const SECTOR: usize = 512;
 /// Linux error numbers.
 pub(super) const EIO: i32 = 5;
 pub(super) const ENOSPC: i32 = 28;
+
+/// `content.resize(len, 0)`, which goes byte by byte without optimization and then takes most of a test's time.
+pub(super) fn set_len(content: &mut Vec<u8>, len: usize) {
+    content.truncate(len);
+    content.append(&mut vec![0; len - content.len()]);
+}
