@@ -3,6 +3,7 @@
 //! A test that has one is marked `#[ignore = "needs ..."]` and asks for it here. If it is missing, the test fails with
 //! a line that `.ci/full-suite` recognizes and reports as the reason for ignoring it. It never passes.
 
+use crate::process::is_full_suite;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,8 +12,8 @@ const VECTORS: &str = "CONSIGNER_VECTORS";
 const MOTO: &str = "CONSIGNER_MOTO";
 const BAO: &str = "CONSIGNER_BAO";
 
-/// The variables that say where prerequisites are.
-pub(crate) const VARIABLES: [&str; 3] = [VECTORS, MOTO, BAO];
+/// Where several clones can share one copy of the vectors.
+const SHARED_VECTORS: &str = "../shared/vectors";
 
 /// Ends the test for lack of a prerequisite. `name` is one word, by which CI can allow its absence.
 #[track_caller]
@@ -52,7 +53,8 @@ pub fn bao() -> PathBuf {
 /// Requires a file or folder of the test vectors, which are not part of the repository.
 #[track_caller]
 pub fn vectors(relative: &str) -> PathBuf {
-    let root = std::env::var_os(VECTORS).map_or_else(|| workspace().join("target/vectors"), PathBuf::from);
+    let default = if workspace().join(SHARED_VECTORS).is_dir() { SHARED_VECTORS } else { "target/vectors" };
+    let root = std::env::var_os(VECTORS).unwrap_or_else(|| default.into());
     let path = workspace().join(root).join(relative);
 
     let has_content = path.is_file() || path.read_dir().is_ok_and(|mut entries| entries.next().is_some());
@@ -78,10 +80,6 @@ pub fn find_program(name: &str) -> Option<PathBuf> {
 
 fn workspace() -> &'static Path {
     Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap()
-}
-
-pub(crate) fn is_full_suite() -> bool {
-    std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored")
 }
 
 /// Keeps prerequisites out of the quick suite even on machines that happen to have them.

@@ -149,7 +149,7 @@ impl Subject {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages.clone_from(&self.usages);
         params.serial_number = Some(NEXT_SERIAL.fetch_add(1, Ordering::Relaxed).into());
-        let (first, last) = self.years.unwrap_or((2020, 2049));
+        let (first, last) = self.years.unwrap_or((2020, 4095));
         params.not_before = date_time_ymd(first, 1, 1);
         params.not_after = date_time_ymd(last, 12, 31);
         params
@@ -228,7 +228,7 @@ impl Authority {
         };
         let mut params = CertificateRevocationListParams {
             this_update: issued,
-            next_update: date_time_ymd(2049, 12, 31),
+            next_update: date_time_ymd(4095, 12, 31),
             crl_number: SerialNumber::from(1 + serials.len() as u64),
             issuing_distribution_point: None,
             revoked_certs: serials.iter().map(entry).collect(),

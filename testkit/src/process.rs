@@ -1,14 +1,21 @@
 //! Child processes that see nothing of the developer's environment, and end with their test.
 
-use crate::wait::eventually;
+use crate::wait::{Deadline, eventually};
 use rustix::process::{Pid, Signal, kill_process};
 use std::ffi::OsStr;
 use std::ops::{Deref, DerefMut};
-use std::process::{Child, Command};
-use tempfile::TempDir;
+use std::process::{Child, Command, Output, Stdio};
+use std::time::Duration;
+use tempfile::{NamedTempFile, TempDir};
 
 /// The only variables that children inherit. Profiles, credentials and proxies would lead them to real services.
 const INHERITED: [&str; 4] = ["PATH", "TMPDIR", "RUST_BACKTRACE", "LLVM_PROFILE_FILE"];
+
+/// Where the program under test and the prerequisites are; a test that runs itself again must know that too.
+const LOCATIONS: [&str; 4] = ["CONSIGNER_BIN", "CONSIGNER_VECTORS", "CONSIGNER_MOTO", "CONSIGNER_BAO"];
+
+/// The time limit of [`output`].
+const RUN_TIME_MAX: Duration = Duration::from_secs(180);
 
 /// Set in the child of [`this_test`].
 const CHILD: &str = "CONSIGNER_TEST_CHILD";
@@ -36,6 +43,18 @@ pub fn async_command(program: impl AsRef<OsStr>) -> tokio::process::Command {
     command
 }
 
+/// Like [`Command::output`], but a command that hangs fails the test instead of holding up the suite.
+#[track_caller]
+pub fn output(command: &mut Command) -> Output {
+    let [stdout, stderr] = [(); 2].map(|()| NamedTempFile::new().unwrap());
+    command.stdin(Stdio::null()).stdout(stdout.reopen().unwrap()).stderr(stderr.reopen().unwrap());
+    let mut process = Process(command.spawn().unwrap());
+
+    let what = format!("the end of {command:?}");
+    let status = Deadline::after(RUN_TIME_MAX).eventually(&what, || process.try_wait().unwrap());
+    Output { status, stdout: std::fs::read(stdout).unwrap(), stderr: std::fs::read(stderr).unwrap() }
+}
+
 /// A command that runs the calling test again, alone in a process.
 pub fn this_test() -> Command {
     let thread = std::thread::current();
@@ -43,9 +62,14 @@ pub fn this_test() -> Command {
 
     let mut command = command(std::env::current_exe().unwrap());
     command.args([name, "--exact", "--nocapture"]).env(CHILD, "1");
-    command.args(crate::need::is_full_suite().then_some("--include-ignored"));
-    inherit(&mut command, crate::need::VARIABLES);
+    command.args(is_full_suite().then_some("--include-ignored"));
+    inherit(&mut command, LOCATIONS);
     command
+}
+
+/// Whether this process was asked to run ignored tests.
+pub(crate) fn is_full_suite() -> bool {
+    std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored")
 }
 
 /// Whether [`this_test`] has started this process.
@@ -55,7 +79,7 @@ pub fn is_child() -> bool {
 
 /// Runs a command from [`this_test`], and asserts that the test passes there.
 pub fn assert_passes(test: &mut Command) {
-    let output = test.output().unwrap();
+    let output = output(test);
     let printed = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success() && printed.contains(" 1 passed;"), "the test failed in its child:\n{printed}");
 }

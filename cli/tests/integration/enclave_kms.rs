@@ -243,7 +243,8 @@ async fn a_node_moves_its_keys_to_kms_imports_and_signs_after_a_restart() {
         let pcr0 = [format!("0x{}", hex::encode(IMAGE))];
         config["keys"]["keyholder"] = json!({ "address": address, "pcr0": pcr0, "root-ca": "../root.pem" });
         std::fs::write(&file, config.to_string()).unwrap();
-        (Process(consigner().args(["run", "--config"]).arg(&file).spawn().unwrap()), enclave)
+        let aws = std::env::vars().filter(|(name, _)| name.starts_with("AWS_") || name == "SSL_CERT_FILE");
+        (Process(consigner().envs(aws).args(["run", "--config"]).arg(&file).spawn().unwrap()), enclave)
     };
     let run = |arguments: &[&str]| output(&[arguments, &["--dir", dir.to_str().unwrap()]].concat());
     let until_open = |keys: u64| {

@@ -33,7 +33,7 @@ async fn open(lab: &Lab, node: &NewNode) -> Cluster {
 /// Whose certificate it shows.
 fn tls(lab: &Lab) -> ClientTls {
     let file = |name: &str| lab.dir.path().join(name);
-    ClientTls { cert: file("node1-cert.pem"), key: file("node1-key.pem"), ca: file("ca.pem") }
+    ClientTls { cert: file("node1.pem"), key: file("node1-key.pem"), ca: file("ca.pem") }
 }
 
 async fn open_with_service(lab: &Lab, node: &NewNode) -> (Cluster, PeerService) {

@@ -6,9 +6,10 @@ use consigner_devnet::deployment::Deployment;
 use consigner_devnet::signing::{Chain, Duty, Signed, Vote, sign};
 use consigner_rules::{Network, PublicKey};
 use consigner_testkit::cluster::Dev;
-use consigner_testkit::process::command;
+use consigner_testkit::process::{self, command};
 use std::path::Path;
 use std::process::Command;
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
 /// A cluster starts in one to two seconds; a machine that builds beside it may take many times that.
@@ -20,9 +21,15 @@ pub const STOP: Duration = Duration::from_secs(60);
 /// How long a node's graceful stop may take: tens of milliseconds, but far more on a loaded machine.
 pub const END: Duration = Duration::from_secs(60);
 
-/// The binary under test.
+/// The binary under test: the one of this build, unless `CONSIGNER_BIN` has the absolute path of another.
+pub fn binary() -> &'static str {
+    static NAMED: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("CONSIGNER_BIN").ok());
+    NAMED.as_deref().unwrap_or(env!("CARGO_BIN_EXE_consigner"))
+}
+
+/// A command that runs [`binary`].
 pub fn consigner() -> Command {
-    command(env!("CARGO_BIN_EXE_consigner"))
+    command(binary())
 }
 
 /// Starts `consigner dev` in this directory.
@@ -69,7 +76,7 @@ pub fn attestation(chain: &Chain, key: PublicKey, step: u64, head: u64) -> Duty 
 
 /// Runs a command to its end; its exit code, stdout, stderr.
 pub fn output(arguments: &[&str]) -> (i32, String, String) {
-    let output = consigner().args(arguments).output().unwrap();
+    let output = process::output(consigner().args(arguments));
     (
         output.status.code().unwrap_or(-1),
         String::from_utf8(output.stdout).unwrap(),
