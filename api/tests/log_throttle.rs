@@ -12,9 +12,8 @@ use http::header::HOST;
 use metrics_exporter_prometheus::PrometheusBuilder;
 use std::io;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
 use support::messages::{EPOCH, attestation, mainnet};
-use support::{LONG, Node, get, post, sign_path};
+use support::{Node, get, post, sign_path};
 
 /// Requests of each kind: far more than the lines of a second.
 const FLOOD: usize = 200;

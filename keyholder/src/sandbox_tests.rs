@@ -142,6 +142,7 @@ os._exit(0)
 "#;
 
 #[test]
+#[ignore = "needs python3"]
 fn tracing_new_code_and_new_processes_are_refused() {
     let run = |filters: &[String]| {
         let output = need::command("python3").args(["-c", RAW_CALLS]).args(filters).output().unwrap();

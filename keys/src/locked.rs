@@ -183,6 +183,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "slow"]
     fn a_hundred_thousand_keys_lock_about_three_mebibytes() {
         static LOCKED: AtomicU64 = AtomicU64::new(0);
         let counting = || {

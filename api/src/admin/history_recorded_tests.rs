@@ -108,6 +108,7 @@ fn plays(file: &Value) -> Vec<Play> {
 /// A complete export, imported into an empty cluster, leads to the same verdicts. Only repeats are refused there, since
 /// a repeat needs a root that the cluster itself approved.
 #[test]
+#[ignore = "needs the test vectors"]
 fn what_was_recorded_leads_to_the_same_verdicts_elsewhere() {
     let files = official_files();
     let (mut compared, mut records) = (0, 0);

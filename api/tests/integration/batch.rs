@@ -3,7 +3,7 @@
 use crate::followers::cluster_with;
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
 use crate::support::policy::policy;
-use crate::support::{Answer, Ask, LONG, Node, batch, post, sign_path};
+use crate::support::{Answer, Ask, Node, batch, post, sign_path};
 use consigner_api::{ClientPolicy, FollowerRequests, Limits, RateLimit, router, token_router};
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
@@ -15,7 +15,7 @@ use metrics_exporter_prometheus::PrometheusBuilder;
 use serde_json::{Value, json};
 use std::pin::pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 fn validators(count: usize) -> (Vec<SecretKey>, Vec<PublicKey>) {
     let secrets: Vec<SecretKey> = (0..).map(interop_secret).take(count).collect();

@@ -25,6 +25,7 @@ fn order(kat: &Value) -> u64 {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the test vectors"]
 async fn every_known_answer_is_given_over_http() {
     let network = Network::by_name("mainnet").unwrap();
     let root = network.genesis_validators_root().unwrap();
@@ -46,6 +47,7 @@ async fn every_known_answer_is_given_over_http() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the test vectors"]
 async fn requests_that_lodestar_sent_get_the_signatures_it_got() {
     let minimal = std::fs::read_to_string(need::vectors("networks/minimal.yaml")).unwrap();
     let mut replayed = 0;

@@ -75,6 +75,7 @@ async fn signs_from_the_next_epoch_on(node: &Node, key: &SecretKey) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the test vectors"]
 async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_comes() {
     let floor = floor(Some(clock(60)), None);
     let (node, router) = with(floor.clone()).await;

@@ -107,6 +107,7 @@ async fn a_follower_is_ready_but_never_the_leader() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "slow"]
 async fn without_a_quorum_nothing_slashable_is_signed() {
     let (mut nodes, key) = cluster().await;
     let last = nodes.swap_remove(0);

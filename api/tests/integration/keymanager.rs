@@ -76,6 +76,7 @@ async fn a_key_and_its_history_are_one_log_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the test vectors"]
 async fn a_keystore_comes_with_its_history_and_leaves_with_it() {
     let (node, root) = empty().await;
     let manager = node.manager();
@@ -136,6 +137,7 @@ async fn a_keystore_comes_with_its_history_and_leaves_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the test vectors"]
 async fn each_keystore_stands_for_itself_and_in_its_place() {
     let (node, _) = empty().await;
     let manager = node.manager();
@@ -165,6 +167,7 @@ async fn each_keystore_stands_for_itself_and_in_its_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the test vectors"]
 async fn a_duplicate_still_brings_its_history_and_a_stranger_in_the_file_does_not() {
     let (node, root) = empty().await;
     let manager = node.manager();
@@ -181,6 +184,7 @@ async fn a_duplicate_still_brings_its_history_and_a_stranger_in_the_file_does_no
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the test vectors"]
 async fn a_malformed_call_changes_nothing() {
     let (node, root) = empty().await;
     let manager = node.manager();
@@ -224,6 +228,7 @@ async fn a_malformed_call_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the test vectors"]
 async fn a_signer_that_has_no_remote_keys_says_so_per_item() {
     let (node, _) = empty().await;
     let manager = node.manager();
@@ -265,6 +270,7 @@ async fn a_node_without_a_cluster_lists_nothing_rather_than_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the test vectors"]
 async fn a_call_that_broke_off_is_repeated_and_goes_on_where_it_was() {
     let (node, _) = empty().await;
     let manager = node.manager();
@@ -302,6 +308,7 @@ async fn three() -> (Vec<Node>, Root) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs the test vectors"]
 async fn what_one_node_acknowledged_holds_on_all() {
     let (nodes, root) = three().await;
     let managers: Vec<axum::Router> = nodes.iter().map(Node::manager).collect();
@@ -335,6 +342,7 @@ async fn what_one_node_acknowledged_holds_on_all() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+#[ignore = "needs the test vectors"]
 async fn a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_quorum() {
     let (mut nodes, root) = three().await;
     let (both, names) = (secrets(2), keys(&secrets(2)));
@@ -355,6 +363,7 @@ async fn a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the test vectors"]
 async fn a_password_of_any_length_costs_no_memory() {
     let (node, _) = empty().await;
     let (longest, longer) = ("x".repeat(4096), "x".repeat(4097));
@@ -366,6 +375,7 @@ async fn a_password_of_any_length_costs_no_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs the test vectors"]
 async fn an_import_says_what_this_node_could_not_open() {
     let (node, _) = empty().await;
     let secrets = secrets(2);

@@ -90,6 +90,7 @@ async fn status_by_curl(node: &Node, url: &str, body: usize) -> String {
 /// On one thread, so that head and body of an answer leave together. curl 7 cuts its request short when it sees the head,
 /// which resets the stream, and fails if the body has not come by then.
 #[tokio::test]
+#[ignore = "needs curl"]
 async fn an_answer_before_the_end_of_a_body_is_seen_over_http2() {
     let secret = interop_secret(0);
     let key = secret.public_key();
@@ -134,6 +135,7 @@ async fn status_by_token(node: &Node, url: &str, token: Option<&str>) -> String 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs curl"]
 async fn a_token_alone_opens_the_key_managers_own_listener_and_no_other() {
     let node = Node::with_keys(Network::by_name("mainnet").unwrap(), ROOT, &[interop_secret(0)]).await;
     let files = node.site.pki.server_files("node1");

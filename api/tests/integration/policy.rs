@@ -14,7 +14,6 @@ use futures::{SinkExt as _, StreamExt as _, stream};
 use http::header::{CACHE_CONTROL, HOST};
 use serde_json::{Value, json};
 use std::convert::Infallible;
-use std::time::Instant;
 
 const APPLY: &str = "/admin/v1/policy/apply";
 const CHECK: &str = "/admin/v1/policy/check";

@@ -33,6 +33,7 @@ async fn proved(way: ConnectionMode, troubles: &[DatabaseFault]) -> ArchiveRepor
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer; heavy load"]
 async fn every_decision_is_archived_once_while_postgres_and_leaders_die() {
     let troubles =
         [DatabaseFault::Kill, DatabaseFault::ReadOnly, DatabaseFault::RotateServer, DatabaseFault::KillWithLeader];
@@ -41,6 +42,7 @@ async fn every_decision_is_archived_once_while_postgres_and_leaders_die() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer; heavy load"]
 async fn every_decision_is_archived_once_through_a_pooler() {
     let troubles = [DatabaseFault::EndSessions, DatabaseFault::Stop, DatabaseFault::Untrusted];
     let report = proved(ConnectionMode::Pgbouncer, &troubles).await;

@@ -4,7 +4,6 @@ use consigner_chaos::binary;
 use consigner_chaos::cluster::{Cluster, process};
 use consigner_testkit::wait::Deadline;
 use rustix::process::Signal;
-use std::time::{Duration, Instant};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_panic_leaves_no_process_behind() {

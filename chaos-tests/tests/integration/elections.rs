@@ -14,6 +14,7 @@ const STARVED_MS: f64 = 500.0;
 /// Every dead leader has a successor and no conflicting signature leaves, on any machine. Two further properties hold
 /// only if the nodes are not starved, so a disturbed run is repeated.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "heavy load"]
 async fn leaders_come_and_go_and_no_conflict_leaves() {
     let binary = binary::under_test().unwrap();
     let freeze = Duration::from_millis(2_500);

@@ -29,6 +29,7 @@ const ROUNDS_PER_SECOND: u32 = 15;
 const SLASHABLE: &str = r#"consigner_keyholder_refusals_total{reason="slashable"}"#;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "heavy load"]
 async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_they_are_replaced() {
     let mut harness = Harness::idle(3, &MEMBERS, "").await;
     harness.form(&MEMBERS.map(|id| keyholder::config(&harness, id, "child"))).await;

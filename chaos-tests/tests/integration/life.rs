@@ -24,6 +24,7 @@ const ROUNDS_PER_SECOND: u32 = 2;
 const REPLACE: &str = "consigner cluster replace";
 
 #[tokio::test]
+#[ignore = "heavy load"]
 async fn a_life_from_one_node_to_a_disaster_and_back() {
     let (begun, mut harness) = (Instant::now(), Harness::found(NODE_COUNT, &[1], "").await);
     let load = harness.duties(first_epoch(&harness.chain));

@@ -44,6 +44,7 @@ fn overlay(mode: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy and nginx"]
 async fn signing_goes_on_while_each_node_in_turn_is_stopped_and_killed() {
     let shipped = [HAPROXY, HAPROXY_LEADER, NGINX];
     let world = World::start(&overlay("forward"), CLIENTS * shipped.len() as u64).await;
@@ -57,6 +58,7 @@ async fn signing_goes_on_while_each_node_in_turn_is_stopped_and_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy and nginx"]
 async fn redirects_behind_a_balancer_lead_to_the_leader_itself() {
     // `consigner dev` advertises each node's own address: one that clients reach without the balancer.
     let world = World::start(&overlay("redirect"), CLIENTS).await;

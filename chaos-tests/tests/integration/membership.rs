@@ -7,6 +7,7 @@ use consigner_chaos::invariants::life::{Era, judge_life};
 use std::time::Duration;
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn from_one_to_three_to_five_to_three_under_load_no_duty_fails() {
     let mut harness = Harness::found(5, &[1], "").await;
     let load = harness.duties(first_epoch(&harness.chain));

@@ -40,6 +40,7 @@ const FAR: Epoch = 42_000_000;
 const KEY_FILE: &str = "local: {key-file: ../sealing.key}";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy and OpenBao"]
 async fn no_mistake_of_an_operator_costs_duties_in_silence() {
     let haproxy = HAPROXY.need();
     let binary = binary::under_test().unwrap();

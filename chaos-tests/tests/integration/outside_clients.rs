@@ -25,6 +25,7 @@ const REDIRECT_TRIES: u32 = 5;
 const REQUEST: &str = "GET /api/v1/eth2/publicKeys HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Java, Node.js, curl and openssl"]
 async fn programs_of_others_are_served_and_refused_as_our_own() {
     let [java, node, curl, openssl] = ["java", "node", "curl", "openssl"].map(Tool::need);
     let scene = Scene::start().await;

@@ -39,6 +39,7 @@ async fn holds(nodes: u64, faults: &str) -> Value {
 }
 
 #[tokio::test]
+#[ignore = "needs root and iproute2; heavy load"]
 async fn a_connected_quorum_signs_in_every_topology() {
     let report = holds(5, "split,one-way,ring,star,chain,bridge,lone-leader,flap,loss,delay").await;
     // The faults were real.
@@ -50,6 +51,7 @@ async fn a_connected_quorum_signs_in_every_topology() {
 }
 
 #[tokio::test]
+#[ignore = "needs root and iproute2; heavy load"]
 async fn broken_machines_and_worst_days_sign_nothing_twice() {
     tokio::join!(
         holds(3, "clock,full-disk,fsync,idle-flood,closed-port+move,freeze+replace,shrink,accept-restart"),

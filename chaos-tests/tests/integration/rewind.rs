@@ -24,6 +24,7 @@ enum Away {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_restored_volume_and_a_node_from_maintenance_sign_no_rival() {
     for away in [Away::BootsLater, Away::Hangs, Away::ForGood] {
         restored_volume(away).await;

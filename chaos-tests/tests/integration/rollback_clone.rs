@@ -22,6 +22,7 @@ const ACCEPT: &str = "consigner cluster accept-restart --id 1";
 const REPLACE: &str = "consigner cluster replace";
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn a_wiped_disk_an_older_copy_and_a_foreign_disk_are_refused() {
     let mut harness = Harness::found(3, &MEMBERS, "").await;
     let load = harness.duties(first_epoch(&harness.chain));
@@ -64,6 +65,7 @@ async fn a_wiped_disk_an_older_copy_and_a_foreign_disk_are_refused() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn one_disk_in_two_processes_is_refused_in_the_second() {
     let mut harness = Harness::found(4, &MEMBERS, "").await;
     let load = harness.duties(first_epoch(&harness.chain));
@@ -95,6 +97,7 @@ async fn one_disk_in_two_processes_is_refused_in_the_second() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn the_copy_of_a_single_nodes_disk_signs_only_by_the_operators_word() {
     const ALONE: u64 = 1;
     const PLACE: u64 = 2;

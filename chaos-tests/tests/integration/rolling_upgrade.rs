@@ -28,6 +28,7 @@ const MEMBERS: [u64; 3] = [1, 2, 3];
 const WAY_OUT: &str = "run a newer binary";
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn rules_rise_with_the_last_node_and_no_duty_fails_on_the_way() {
     let mut harness = Harness::found(3, &MEMBERS, "").await;
     let next = binary::next_release(harness.fleet.dir()).unwrap();

@@ -30,6 +30,7 @@ const HELD: usize = 4;
 const PROMISED: Duration = Duration::from_secs(2);
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn authorities_roll_over_under_load_and_a_revoked_client_is_out() {
     let next = Credentials::new("2");
     // First, clients must trust the new server CA alongside the old one.

@@ -14,7 +14,6 @@ use consigner_rules::PublicKey;
 use consigner_testkit::wait::Deadline;
 use http::Method;
 use serde_json::Value;
-use std::time::{Duration, Instant};
 
 /// The file with the token of the nodes, beside the cluster's files.
 const TOKEN_FILE: &str = "vault-token";
@@ -25,16 +24,11 @@ const KEYS: u64 = 5;
 /// Signatures between two steps, so that the load is running fully.
 const SIGNED_MIN: usize = 40;
 
-/// Allows for a loaded machine, and for an open circuit breaker, which retries within a minute.
-const DEADLINE: Duration = Duration::from_secs(240);
-
-/// The polling interval.
-const POLL: Duration = Duration::from_millis(100);
-
 /// Epochs between two loads on one key, so that the later one begins above the earlier one.
 const EPOCHS_PER_LOAD: u64 = 100_000;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs moto and OpenBao"]
 async fn keys_move_between_sealers_under_load_and_a_failing_sealer_stops_nobody() {
     let kms = Kms::start().await.unwrap();
     let vault = Vault::start().await.unwrap();

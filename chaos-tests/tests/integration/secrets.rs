@@ -26,7 +26,6 @@ use serde_json::{Value, json};
 use std::collections::BTreeSet;
 use std::os::unix::fs::{OpenOptionsExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
 
 /// The bearer token's file, beside the cluster's files.
 const TOKEN_FILE: &str = "keymanager-token";
@@ -43,9 +42,6 @@ const WITH_TOKEN: &str = "\nkeymanager:\n  token-file: ../keymanager-token\n";
 
 /// Signatures before the search: enough for several snapshots.
 const SIGNED_MIN: usize = 150;
-
-/// A loaded machine with debug binaries that log every step.
-const DEADLINE: Duration = Duration::from_secs(120);
 
 /// A data key under a key file: version, fingerprint, cluster id, nonce, key and tag.
 const WRAPPED_BYTES: usize = 85;
@@ -98,6 +94,7 @@ impl Heard {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs cat and setpriv"]
 async fn no_secret_is_left_anywhere_by_a_full_run_with_all_logging_on() {
     let mut vault = Vault { needles: Needles::default() };
     let token = vault.text("bearer token");
@@ -357,6 +354,7 @@ fn equals_can_look_into(pid: u32) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
 async fn the_memory_of_a_node_with_a_keyholder_holds_no_key() {
     let mut harness = Harness::idle(1, &[1], "").await;
     let mut needles = Needles::default();

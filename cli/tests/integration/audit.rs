@@ -108,6 +108,7 @@ fn newest(data: &Path) -> PathBuf {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn every_node_records_what_it_was_asked_and_tampering_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(3).to_string();

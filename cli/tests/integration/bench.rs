@@ -1,6 +1,6 @@
 //! `consigner bench` beside a real Postgres and beside another program.
 
-use crate::common::{STOP, consigner, deployment, output, start_dev};
+use crate::common::{STOP, binary, consigner, deployment, output, start_dev};
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::settings::with_test_defaults;
@@ -10,8 +10,6 @@ use serde_json::Value;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::{Command, Stdio};
-
-const PROGRAM: &str = env!("CARGO_BIN_EXE_consigner");
 
 /// `consigner bench` where no cluster runs.
 fn bench(empty: &Path, arguments: &[&str]) -> Command {
@@ -48,6 +46,7 @@ fn assert_nothing_is_left(dir: &str) {
 
 /// The run itself fails unless Postgres refuses a double vote and both kinds of surround vote.
 #[test]
+#[ignore = "needs Postgres"]
 fn one_command_compares_with_postgres_and_leaves_nothing() {
     let empty = tempfile::tempdir().unwrap();
     let arguments = ["--compare-postgres", "--validators", "128", "--slots", "2", "--kills", "0", "--json"];
@@ -79,6 +78,7 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_running_cluster_is_measured_alone_and_beside_another_program() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(1).to_string();
@@ -95,7 +95,7 @@ fn a_running_cluster_is_measured_alone_and_beside_another_program() {
 
     let overlay = dir.path().join("overlay.yaml");
     std::fs::write(&overlay, with_test_defaults("")).unwrap();
-    let patient = script(dir.path(), &format!("exec '{PROGRAM}' \"$@\" --config-overlay '{}'", overlay.display()));
+    let patient = script(dir.path(), &format!("exec '{}' \"$@\" --config-overlay '{}'", binary(), overlay.display()));
     let (code, table, progress) = output(&[&bench[..], &["--against", &patient]].concat());
     assert_eq!(code, 0, "{table}{progress}");
     assert!(table.starts_with("96 validators, 2 slots, 1 nodes"), "{table}");
@@ -111,6 +111,7 @@ fn a_running_cluster_is_measured_alone_and_beside_another_program() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(1).to_string();
@@ -153,7 +154,7 @@ fn no_server_outlives_a_comparison_that_is_interrupted_or_killed() {
     for signal in [Signal::INT, Signal::KILL] {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("progress");
-        let mut command = bench(dir.path(), &["--against", PROGRAM, "--validators", "4", "--slots", "1000000"]);
+        let mut command = bench(dir.path(), &["--against", binary(), "--validators", "4", "--slots", "1000000"]);
         let mut running = command.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap();
         let line = || std::fs::read_to_string(&log).ok().filter(|progress| progress.ends_with('\n'));
         let scratch = scratch(&eventually("the first line", line));

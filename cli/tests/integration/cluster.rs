@@ -1,6 +1,6 @@
 //! `consigner cluster` and a growing `consigner dev`, as an operator uses them: the real binary, real processes.
 
-use crate::common::{START, STOP, consigner, deployment, mainnet, output, patiently, start_dev};
+use crate::common::{STOP, consigner, deployment, mainnet, output, patiently, start_dev};
 use consigner_api::wire::{IdleReason, IdleReport};
 use consigner_devnet::signing::{Duty, Vote};
 use consigner_testkit::ports::reserve_nodes;
@@ -34,6 +34,7 @@ fn voters(status: &Value) -> Vec<u64> {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_development_cluster_grows_and_its_members_are_changed() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
@@ -142,20 +143,15 @@ fn watch(dir: &Path) {
     assert_eq!(status.code(), Some(0));
 }
 
-/// A node that is run by hand; killed when the test ends.
-struct Node(Process);
-
-impl Node {
-    /// Runs node `id` of a development cluster's directory, and waits until it listens.
-    fn run(dir: &Path, id: u64, flags: &[&str]) -> Self {
-        let log = std::fs::File::options().append(true).open(dir.join(format!("node{id}/log"))).unwrap();
-        let mut command = consigner();
-        command.args(["run", "--config"]).arg(dir.join(format!("node{id}/config.yaml"))).args(flags);
-        let node = Self(command.env("CONSIGNER_ENDPOINT", "elsewhere:1").stderr(log).spawn().map(Process).unwrap());
-        let url = deployment(dir).node(id).unwrap().api_url.clone();
-        eventually("a status", || (by_profile(dir, &["cluster", "status", "--endpoint", &url]).0 != 1).then_some(()));
-        node
-    }
+/// Runs node `id` of a development cluster's directory, and waits until it listens.
+fn run_node(dir: &Path, id: u64, flags: &[&str]) -> Process {
+    let log = std::fs::File::options().append(true).open(dir.join(format!("node{id}/log"))).unwrap();
+    let mut command = consigner();
+    command.args(["run", "--config"]).arg(dir.join(format!("node{id}/config.yaml"))).args(flags);
+    let node = Process(command.env("CONSIGNER_ENDPOINT", "elsewhere:1").stderr(log).spawn().unwrap());
+    let url = deployment(dir).node(id).unwrap().api_url.clone();
+    eventually("a status", || (by_profile(dir, &["cluster", "status", "--endpoint", &url]).0 != 1).then_some(()));
+    node
 }
 
 /// Runs a command with `DIR/consigner/profile.yaml` as the user's default profile.
@@ -170,6 +166,7 @@ fn done(dir: &Path, arguments: &[&str]) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_machine_gets_a_new_disk_while_its_endpoint_is_first_in_the_profile() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
@@ -190,11 +187,11 @@ fn a_machine_gets_a_new_disk_while_its_endpoint_is_first_in_the_profile() {
     assert!(code == 1 && !said.contains("0 keys"), "{said}");
 
     // All three vouch for each other before one loses its disk.
-    let [one, _two, _three] = [1, 2, 3].map(|id| Node::run(dir, id, &[]));
+    let [one, _two, _three] = [1, 2, 3].map(|id| run_node(dir, id, &[]));
     done(dir, &["cluster", "status"]);
     drop(one);
     std::fs::remove_dir_all(dir.join("node1/data")).unwrap();
-    let _four = Node::run(dir, 1, &["--node-id", "4", "--cluster-join-token-file", token.to_str().unwrap()]);
+    let _four = run_node(dir, 1, &["--node-id", "4", "--cluster-join-token-file", token.to_str().unwrap()]);
     let status: Value = serde_json::from_str(&by_profile(dir, &["cluster", "status", "--json"]).1).unwrap();
     assert_eq!(voters(&status), [1, 2, 3], "a member answers: {status}");
     let (_, said) = by_profile(dir, &["keys", "list", "--idle", "--endpoint", endpoints.split(',').next().unwrap()]);

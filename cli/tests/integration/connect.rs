@@ -160,6 +160,7 @@ impl Load {
 
 #[tokio::test(flavor = "multi_thread")]
 #[expect(clippy::print_stderr, reason = "the longest wait is worth reading, and no test may depend on it")]
+#[ignore = "slow"]
 async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(3).to_string();
@@ -211,6 +212,7 @@ async fn a_plain_client_loses_no_request_while_nodes_die_and_freeze() {
 
 /// `cluster init` was run twice: both clusters hold the keys, and neither knows what the other signed.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn of_two_clusters_behind_one_sidecar_only_one_signs() {
     let (ours, theirs) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let start = |dir: &Path, nodes: &str| {

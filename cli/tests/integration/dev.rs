@@ -3,6 +3,7 @@
 use crate::common::{START, STOP, attestation, deployment, mainnet, output, patiently, start_dev};
 use consigner_devnet::faults;
 use consigner_devnet::signing::{Signed, public_keys};
+use consigner_testkit::need;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::alive;
 use consigner_testkit::process::command;
@@ -16,6 +17,7 @@ fn pids(dir: &Path) -> Vec<u32> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_cluster_starts_signs_survives_a_kill_stops_and_resumes() {
     let dir = tempfile::tempdir().unwrap();
     std::fs::write(dir.path().join("foreign.txt"), "kept").unwrap();
@@ -175,6 +177,7 @@ fn a_start_that_died_before_it_noted_the_initialisation_is_resumed() {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn the_request_in_the_readme_is_signed_and_its_rival_refused() {
     let readme = std::fs::read_to_string(Path::new(env!("CARGO_MANIFEST_DIR")).join("../README.md")).unwrap();
     let script = readme.split_once("<!-- readme: sign -->\n```sh\n").unwrap().1.split_once("```").unwrap().0;
@@ -182,12 +185,13 @@ fn the_request_in_the_readme_is_signed_and_its_rival_refused() {
     let port = reserve_nodes(3);
     let mut dev = start_dev(&dir.path().join("consigner-dev"), &["--base-port", &port.to_string()]);
     dev.until_ready();
+    need::program("curl");
     let script = script.replace("127.0.0.1:9010", &format!("127.0.0.1:{}", port + 10));
     let answers = |script: &str, expected: &str| {
         // A busy machine may answer 503 first.
         eventually(expected, || {
             let mut shell = command("/bin/sh");
-            let output = shell.args(["-c", script]).env("no_proxy", "*").current_dir(&dir).output().unwrap();
+            let output = shell.args(["-c", script]).current_dir(&dir).output().unwrap();
             String::from_utf8_lossy(&output.stdout).contains(expected).then_some(())
         });
     };

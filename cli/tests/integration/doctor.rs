@@ -253,6 +253,7 @@ fn a_careful_configuration_has_no_fail() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_running_cluster_is_examined_from_inside_and_outside() {
     let work = tempfile::tempdir().unwrap();
     let port = reserve_nodes(3).to_string();

@@ -114,6 +114,7 @@ impl Lab {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn enclaves_hand_their_keys_to_the_next_image_and_to_nobody_else() {
     let lab = Lab::new();
     let nodes = &lab.deployment.nodes;

@@ -341,6 +341,7 @@ async fn new_keys_are_made_imported_and_found_again_by_their_mnemonic() {
 }
 
 #[test]
+#[ignore = "needs setsid"]
 fn a_new_mnemonic_needs_somebody_who_sees_it() {
     let files = Files::new();
     let (password, short) = (files.write("password", PASSWORD), files.write("short", "horse"));

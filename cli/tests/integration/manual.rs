@@ -4,6 +4,7 @@ use crate::common::{consigner, output};
 use consigner_testkit::need;
 
 #[test]
+#[ignore = "needs bash"]
 fn bash_completes_commands_and_flags() {
     let (code, script, _) = output(&["completions", "bash"]);
     assert_eq!(code, 0);

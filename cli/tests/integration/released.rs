@@ -17,7 +17,6 @@ use consigner_rules::PublicKey;
 use consigner_testkit::need;
 use consigner_testkit::ports::Reservation;
 use consigner_testkit::ports::reserve_nodes;
-use consigner_testkit::process::command;
 use consigner_testkit::wait::until;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -37,13 +36,14 @@ fn released(suffix: &str) -> [PathBuf; RELEASES.len()] {
 
 /// For a release, `CONSIGNER_RELEASE_TO` names a file in which to archive the directory.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn the_directory_of_this_version_opens_whole() {
     let home = tempfile::tempdir().unwrap();
     let dir = home.path().join("consigner");
     write(&dir).await;
 
     if let Some(archive) = std::env::var_os("CONSIGNER_RELEASE_TO") {
-        let mut tar = command("tar");
+        let mut tar = need::command("tar");
         tar.args(["--exclude=node?/log", "--exclude=certs", "-C"]).arg(home.path()).arg("-cJf");
         assert!(tar.arg(archive).arg("consigner").status().unwrap().success());
     }

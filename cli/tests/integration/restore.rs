@@ -1,7 +1,7 @@
 //! The drill of docs/OPERATIONS.md, command by command, and what `cluster restore` refuses.
 
 use crate::common;
-use crate::common::{attestation, deployment, mainnet, output};
+use crate::common::{attestation, binary, deployment, mainnet, output};
 use consigner_api::client::ClusterClient;
 use consigner_devnet::signing::{Chain, Duty, Signed, Vote, public_keys, sign};
 use consigner_net::ClientTls;
@@ -47,7 +47,7 @@ impl Drill {
     fn new() -> Self {
         let dir = tempfile::tempdir().unwrap();
         std::fs::create_dir(dir.path().join("bin")).unwrap();
-        std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_consigner"), dir.path().join("bin/consigner")).unwrap();
+        std::os::unix::fs::symlink(binary(), dir.path().join("bin/consigner")).unwrap();
         Self { dir, base_port: reserve_nodes(3), scripts: steps().1, done: Vec::new() }
     }
 
@@ -120,6 +120,7 @@ fn vote(chain: &Chain, key: PublicKey, source: u64, target: u64) -> Duty {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs faketime"]
 async fn the_drill_of_the_document() {
     let mut drill = Drill::new();
     drill.step("start");
@@ -364,7 +365,7 @@ fn refusals_of_restores(drill: &Drill) {
 fn a_slow_clock_is_refused(drill: &Drill) {
     let library = need::require("faketime", faketime(), "libfaketime was not found; .ci/install installs it");
     let (config, survivor) = (drill.path("new/node1/config.yaml"), drill.path("old/node3/data"));
-    let mut command = command(env!("CARGO_BIN_EXE_consigner"));
+    let mut command = command(binary());
     command.args(["cluster", "restore", "--config"]).arg(config).arg("--survivor").arg(&survivor);
     command.env("LD_PRELOAD", library).env("FAKETIME", "-3600s").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
     let output = command.output().unwrap();

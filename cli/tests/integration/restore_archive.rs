@@ -73,6 +73,7 @@ fn configure(dir: &Path, new: &str, postgres: &Postgres) -> (String, String) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres"]
 async fn what_only_the_archive_knows_is_not_signed_again() {
     let dir = tempfile::tempdir().unwrap();
     let server = dir.path().join("postgres");

@@ -7,7 +7,7 @@ mod network;
 mod start;
 mod web3signer;
 
-use crate::common::{self, consigner, output};
+use crate::common::{self, binary, consigner, output};
 use bytes::Bytes;
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};
@@ -192,13 +192,14 @@ fn a_port_that_is_taken_ends_the_start_with_the_reason() {
 }
 
 #[test]
+#[ignore = "needs coreutils and grep"]
 fn the_soft_limit_of_open_files_is_raised_to_the_hard_one() {
     // The program waits for its configuration in the pipe, which opens for writing only once it has come that far.
     let script = "mkfifo config; ulimit -Sn 256; ulimit -Hn 512; \"$0\" config check --config config & \
                   timeout 60 sh -c \"exec 3>config; grep 'open files' /proc/$!/limits\"; wait";
     let dir = tempfile::tempdir().unwrap();
     let mut shell = command("/bin/sh");
-    let output = shell.args(["-c", script, env!("CARGO_BIN_EXE_consigner")]).current_dir(&dir).output().unwrap();
+    let output = shell.args(["-c", script, binary()]).current_dir(&dir).output().unwrap();
     let words: Vec<&str> = std::str::from_utf8(&output.stdout).unwrap().split_whitespace().take(5).collect();
     assert_eq!(words, ["Max", "open", "files", "512", "512"], "{output:?}");
 }

@@ -140,6 +140,7 @@ async fn until_ready_is(node: &ClusterClient, good: impl Fn(&Result<(), String>)
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs OpenBao"]
 async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away() {
     let bao_program = need::bao();
     let work = tempfile::tempdir().unwrap();
@@ -286,6 +287,7 @@ impl Rotation {
 const BOTH: &str = "{key-file: ../new.key, previous-key-files: [../old.key]}";
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn no_mistake_in_a_change_of_the_master_key_closes_a_key_in_silence() {
     let cluster = Rotation::start();
     let metrics = cluster.metrics(2);

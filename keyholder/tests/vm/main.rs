@@ -36,6 +36,7 @@ fn tools() -> Tools {
 }
 
 #[tokio::test]
+#[ignore = "needs QEMU and a kernel"]
 async fn without_an_nsm_the_enclave_says_so_and_ends() {
     let tools = tools();
     let (image, _) = tools.contents(b"{}".to_vec()).pack(None).unwrap();
@@ -46,6 +47,7 @@ async fn without_an_nsm_the_enclave_says_so_and_ends() {
 }
 
 #[tokio::test]
+#[ignore = "needs QEMU and a kernel"]
 async fn an_enclave_attests_signs_and_refuses_a_double_vote() {
     let tools = tools();
     let root = TestRoot::new().unwrap();

@@ -21,6 +21,7 @@ const COUNT_ERRORS: usize = 0x1201;
 const MAKE_MEM_UNDEFINED: usize = 0x4d43_0001;
 
 #[test]
+#[ignore = "needs valgrind"]
 fn nothing_depends_on_the_secret() {
     if ask_valgrind([RUNNING_ON_VALGRIND, 0, 0, 0, 0, 0]) == 0 {
         return run_again_under_valgrind();

@@ -41,6 +41,7 @@ fn assert_tables_sign_as_blst(secrets: &[SecretKey]) {
 }
 
 #[test]
+#[ignore = "slow"]
 fn tables_sign_as_blst_with_ten_thousand_random_keys() {
     assert_tables_sign_as_blst(&(0..10_000).map(interop_secret).collect::<Vec<_>>());
 }
@@ -90,6 +91,7 @@ fn number(digits: &[i128], base: i128) -> SecretKey {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn signs_the_official_vectors() {
     let cases = load("bls/sign");
     for (name, case) in cases {
@@ -112,6 +114,7 @@ fn the_text_of_a_secret_is_that_secret() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn verifies_the_official_vectors() {
     let cases = load("bls/verify");
     for (name, case) in cases {
@@ -127,6 +130,7 @@ fn verifies_the_official_vectors() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn hashes_the_official_vectors() {
     // The suite of RFC 9380, appendix J.10.1, uses this domain.
     const DOMAIN: &[u8] = b"QUUX-V01-CS02-with-BLS12381G2_XMD:SHA-256_SSWU_RO_";
@@ -154,6 +158,7 @@ fn coordinates(point: &HashedRoot) -> [[String; 2]; 2] {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn signs_all_requests_of_the_executable_specification() {
     // The key that the vectors use for all known answers.
     let secret: SecretKey = "0x000000000019d6689c085ae165831e934ff763ae46a2a6c172b3f1b60a8ce26f".parse().unwrap();

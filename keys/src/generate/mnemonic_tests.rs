@@ -61,6 +61,7 @@ fn number(decimal: &str) -> [u8; 32] {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn the_vectors_of_eip_2333() {
     let files = vectors::load("eip2333");
     let cases: Vec<Value> = files.into_iter().flat_map(|(_, file)| file.as_array().unwrap().clone()).collect();

@@ -11,6 +11,7 @@ use std::collections::BTreeSet;
 use std::fs;
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn the_test_cases_of_erc_2335_open() {
     let folder = need::vectors("keystore-v4");
     let expected = ERC_SECRET.parse().unwrap();
@@ -56,6 +57,7 @@ const CASES: &[(&str, Option<&str>)] = &[
 ];
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn every_vector_opens_or_is_refused_with_its_reason() {
     let folder = need::vectors("keystore-v4/valid-and-invalid");
     let there: BTreeSet<String> =

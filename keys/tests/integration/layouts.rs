@@ -49,6 +49,7 @@ async fn open(candidates: Vec<Candidate>) -> BTreeSet<PublicKey> {
 }
 
 #[tokio::test]
+#[ignore = "needs the test vectors"]
 async fn every_layout_of_the_vectors_gives_all_keys() {
     let root = need::vectors("keystore-layouts");
     let expected: BTreeSet<PublicKey> = serde_json::from_slice(&fs::read(root.join("pubkeys.json")).unwrap()).unwrap();
@@ -447,6 +448,7 @@ fn a_keystore_that_another_signer_has_locked_is_not_read() {
 }
 
 #[test]
+#[ignore = "needs python3"]
 fn a_keystore_that_is_locked_itself_is_not_read() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("keystore.json");

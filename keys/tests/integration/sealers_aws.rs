@@ -77,6 +77,7 @@ fn call_failure(error: &SealerError) -> Failure {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn kms_wraps_and_opens_data_keys() {
     if !in_child(&KEYS) {
         return;
@@ -98,6 +99,7 @@ async fn kms_wraps_and_opens_data_keys() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn a_record_of_another_cluster_or_data_key_does_not_open() {
     if !in_child(&KEYS) {
         return;
@@ -140,6 +142,7 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn a_moved_alias_makes_data_keys_old_but_they_open() {
     if !in_child(&KEYS) {
         return;
@@ -166,6 +169,7 @@ async fn a_moved_alias_makes_data_keys_old_but_they_open() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn a_key_that_is_not_there_is_not_found() {
     if !in_child(&KEYS) {
         return;
@@ -205,6 +209,7 @@ fn with_moto(environment: &[(&str, OsString)]) -> Option<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn credentials_come_from_a_profile() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("credentials");
@@ -220,6 +225,7 @@ async fn credentials_come_from_a_profile() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn credentials_come_from_a_web_identity() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("token");
@@ -237,6 +243,7 @@ async fn credentials_come_from_a_web_identity() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn credentials_come_from_the_instance_role() {
     let metadata = Fake::start(|_, request| match (request.method.as_str(), request.path.as_str()) {
         ("PUT", "/latest/api/token") => Reply::Text(200, "token".into()),
@@ -264,6 +271,7 @@ async fn credentials_come_from_the_instance_role() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn without_credentials_the_error_says_where_they_are_looked_for() {
     let folder = tempfile::tempdir().unwrap();
     let Some(address) = with_moto(&[("HOME", folder.path().as_os_str().to_owned())]) else { return };
@@ -287,6 +295,7 @@ async fn without_a_region_there_is_no_sealer() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn a_key_is_asked_for_in_the_region_of_its_arn() {
     let environment = [KEYS[0], KEYS[1], ("AWS_REGION", "eu-west-1")];
     if !in_child(&environment) {
@@ -361,6 +370,7 @@ async fn a_mended_profile_and_rotated_keys_count_without_a_restart() {
 }
 
 #[tokio::test]
+#[ignore = "needs sh and cat"]
 async fn credentials_come_from_a_process_and_again_before_they_expire() {
     let Some(home) = with_home(&[]) else { return };
     let answer = home.join("answer.json");

@@ -70,6 +70,7 @@ fn call_failure(error: &SealerError) -> Failure {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn transit_wraps_and_opens_data_keys() {
     let bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
@@ -90,6 +91,7 @@ async fn transit_wraps_and_opens_data_keys() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_record_of_another_cluster_or_data_key_does_not_open() {
     let bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
@@ -119,6 +121,7 @@ async fn a_record_of_another_cluster_or_data_key_does_not_open() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_rotated_key_makes_data_keys_old_but_they_open() {
     let bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
@@ -141,6 +144,7 @@ async fn a_rotated_key_makes_data_keys_old_but_they_open() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_missing_right_is_named_and_helps_once_it_is_granted() {
     let bao = Bao::start();
     bao.policy("signer", "path \"transit/encrypt/signer\" { capabilities = [\"update\"] }");
@@ -168,6 +172,7 @@ fn app_role_again(bao: &Bao) -> VaultAuth {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_sealed_server_says_so_and_works_once_it_is_unsealed() {
     let bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
@@ -183,6 +188,7 @@ async fn a_sealed_server_says_so_and_works_once_it_is_unsealed() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_server_that_comes_later_is_found() {
     let mut bao = Bao::start();
     let sealer = connect(&bao, token(&bao, "root"), "signer");
@@ -198,6 +204,7 @@ async fn a_server_that_comes_later_is_found() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_wrong_secret_id_is_named_and_a_new_one_is_taken_from_the_file() {
     let bao = Bao::start();
     let auth = app_role(&bao, "1h");
@@ -218,6 +225,7 @@ async fn a_wrong_secret_id_is_named_and_a_new_one_is_taken_from_the_file() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_revoked_token_is_replaced_by_a_new_login() {
     let bao = Bao::start();
     let sealer = connect(&bao, app_role(&bao, "1h"), "signer");
@@ -229,6 +237,7 @@ async fn a_revoked_token_is_replaced_by_a_new_login() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_token_is_renewed_while_nobody_calls() {
     let bao = Bao::start();
     let periodic = bao.field("token", &["token", "create", "-policy=signer", "-period=20s", "-orphan"]);
@@ -241,6 +250,7 @@ async fn a_token_is_renewed_while_nobody_calls() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_token_at_the_end_of_its_longest_life_is_replaced() {
     let bao = Bao::start();
     let sealer = connect(&bao, app_role(&bao, "3s"), "signer");
@@ -255,6 +265,7 @@ async fn a_token_at_the_end_of_its_longest_life_is_replaced() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn an_expired_token_is_named_and_a_new_one_is_taken_from_the_file() {
     let bao = Bao::start();
     let revoked = bao.field("token", &["token", "create", "-policy=signer"]);
@@ -274,6 +285,7 @@ async fn an_expired_token_is_named_and_a_new_one_is_taken_from_the_file() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_namespace_has_its_own_keys() {
     let bao = Bao::start();
     bao.run(&["namespace", "create", "staking"]);
@@ -289,6 +301,7 @@ async fn a_namespace_has_its_own_keys() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn only_the_configured_authority_is_trusted_and_a_certificate_logs_in() {
     let bao = Bao::start_tls();
     let (cert, key) = bao.client_certificate("signer");
@@ -331,6 +344,7 @@ fn root() -> zeroize::Zeroizing<String> {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_service_account_logs_in() {
     let bao = Bao::start();
     // The Kubernetes API server's review of the pod's token.
@@ -404,6 +418,7 @@ async fn settings_that_cannot_work_are_refused_at_once() {
 
 // The test's checks of Vault block their thread, and renewal must continue meanwhile.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs OpenBao"]
 async fn a_role_whose_rights_come_from_a_group_logs_in_and_renews() {
     let bao = Bao::start();
     let auth = app_role(&bao, "1h");
@@ -432,6 +447,7 @@ async fn a_role_whose_rights_come_from_a_group_logs_in_and_renews() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_key_that_is_missing_behind_or_soft_deleted_is_named_and_heals() {
     let bao = Bao::start();
     bao.policy("any", "path \"transit/+/later\" { capabilities = [\"update\"] }");
@@ -465,6 +481,7 @@ async fn a_key_that_is_missing_behind_or_soft_deleted_is_named_and_heals() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn the_configured_authority_suffices_on_a_system_without_any() {
     let empty = tempfile::tempdir().unwrap();
     let environment = [("SSL_CERT_FILE", Path::new("/dev/null")), ("SSL_CERT_DIR", empty.path())];

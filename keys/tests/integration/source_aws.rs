@@ -77,6 +77,7 @@ fn errors(candidates: Vec<Candidate>) -> Vec<(String, SourceError)> {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn secrets_are_found_by_name_and_tags_and_hold_one_or_many_keys() {
     if !in_child(&KEYS) {
         return;
@@ -104,6 +105,7 @@ async fn secrets_are_found_by_name_and_tags_and_hold_one_or_many_keys() {
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn more_secrets_than_a_page_are_all_found_and_bad_ones_do_not_stop_the_others() {
     if !in_child(&KEYS) {
         return;
@@ -123,6 +125,7 @@ async fn more_secrets_than_a_page_are_all_found_and_bad_ones_do_not_stop_the_oth
 }
 
 #[tokio::test]
+#[ignore = "needs moto"]
 async fn one_secret_of_a_key_configuration_is_fetched_with_its_own_credentials() {
     // Without credentials in the environment.
     let none = [("AWS_EC2_METADATA_DISABLED", "true"), ("HOME", "/nonexistent")];

@@ -44,6 +44,7 @@ fn errors(candidates: Vec<Candidate>) -> Vec<(String, SourceError)> {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn everything_below_a_folder_is_found() {
     let bao = Bao::start();
     let value = |index: u64| format!("value={}", key(index));
@@ -73,6 +74,7 @@ async fn everything_below_a_folder_is_found() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn bad_secrets_do_not_stop_the_others_and_say_why() {
     let bao = Bao::start();
     put(&bao, "secret/v/good", &[&format!("value={}", key(1))]);
@@ -126,6 +128,7 @@ fn spec(bao: &Bao, key_path: &str, key_name: &str, token: &str) -> VaultSecretSp
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn one_secret_of_a_key_configuration_is_fetched() {
     let bao = Bao::start();
     put(&bao, "secret/validators/one", &[&format!("value={}", key(1)), &format!("second={}", key(2))]);
@@ -151,6 +154,7 @@ async fn one_secret_of_a_key_configuration_is_fetched() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_known_server_is_trusted_by_its_fingerprint() {
     let bao = Bao::start_tls();
     put(&bao, "secret/one", &[&format!("value={}", key(1))]);
@@ -180,6 +184,7 @@ async fn a_known_server_is_trusted_by_its_fingerprint() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn an_empty_folder_is_no_failure_but_another_engine_is() {
     let bao = Bao::start();
     assert!(source(&bao, "root", "nothing/yet").read().await.unwrap().is_empty());
@@ -203,6 +208,7 @@ async fn an_empty_folder_is_no_failure_but_another_engine_is() {
 }
 
 #[tokio::test]
+#[ignore = "needs OpenBao"]
 async fn a_rate_limit_fails_no_secret() {
     let bao = Bao::start();
     for index in 0..8 {

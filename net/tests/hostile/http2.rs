@@ -136,6 +136,7 @@ async fn a_head_without_an_end_closes_the_connection() {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn floods_of_control_frames_meet_back_pressure_or_an_end() {
     let ping = frame(PING, 0, 0, &[0; 8]);
     let settings = frame(SETTINGS, 0, 0, &[0, 3, 0, 0, 0, 100]);

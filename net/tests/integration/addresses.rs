@@ -87,6 +87,7 @@ async fn a_stranger_is_closed_before_the_handshake_counted_logged_and_told() {
 }
 
 #[tokio::test]
+#[ignore = "needs IPv6"]
 async fn an_ipv4_client_of_an_ipv6_socket_is_told_as_ipv4() {
     let pki = Pki::new();
     let config = ListenerOptions { addr: (Ipv6Addr::UNSPECIFIED, 0).into(), ..config("dual-stack", pki.server()) };

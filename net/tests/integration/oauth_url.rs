@@ -211,6 +211,7 @@ async fn keeps_its_keys(then: Option<Says>, words: &str) {
 }
 
 #[tokio::test]
+#[ignore = "slow"]
 async fn keys_stay_in_use_while_the_server_is_away_or_talks_nonsense() {
     let thief = Signer::ed("thief");
     let elsewhere = Server::open("idp-elsewhere", None, Says::Set(set(&[&thief]))).await;

@@ -292,6 +292,7 @@ fn tool(program: &str, arguments: &[&str]) {
 }
 
 #[tokio::test]
+#[ignore = "needs openssl and Java"]
 async fn identities_that_openssl_and_java_packed_are_served() {
     let pki = Pki::new();
     let password = write(&pki, "password.txt", "changeit\n");
@@ -358,6 +359,7 @@ async fn known_clients_are_read_as_people_write_them() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_pkcs12_password_is_the_first_line_as_typed_or_as_saved() {
     let pki = Pki::new();
     let Identity { cert, key } = pki.issue("server");
@@ -415,6 +417,7 @@ fn flaws_of_a_chain_are_named() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_weak_signature_and_a_weak_key_are_named() {
     let pki = Pki::new();
     let path = |name: &str| pki.dir.path().join(name).to_str().unwrap().to_owned();

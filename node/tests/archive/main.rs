@@ -17,6 +17,7 @@ use consigner_testkit::postgres::Postgres;
 
 /// The cases share one server; each has its own database.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Postgres"]
 async fn the_exporter_beside_a_real_database() {
     let dir = tempfile::tempdir().unwrap();
     let postgres = Postgres::start(dir.path());
@@ -35,6 +36,7 @@ async fn the_exporter_beside_a_real_database() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Postgres"]
 async fn the_mark_moves_only_after_the_rows_are_committed() {
     let dir = tempfile::tempdir().unwrap();
     let postgres = Postgres::start(dir.path());
@@ -42,6 +44,7 @@ async fn the_mark_moves_only_after_the_rows_are_committed() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Postgres"]
 async fn every_row_is_stored_once_wherever_the_exporter_is_cut_off() {
     let dir = tempfile::tempdir().unwrap();
     let postgres = Postgres::start(dir.path());

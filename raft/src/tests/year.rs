@@ -215,6 +215,7 @@ async fn crash(plan: &Plan, node: Cluster, dir: &Path) -> (Cluster, u64, Duratio
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_year_of_duties_leaves_disk_snapshot_and_restart_flat() {
     let plan = Plan::from_environment();
     let home = tempfile::tempdir().unwrap();

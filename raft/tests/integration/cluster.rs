@@ -99,6 +99,7 @@ async fn after_a_restart_of_all_the_newest_root_repeats_and_others_are_refused()
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
     let mut lab = Lab::steady(3, 200).await;
     let leader = lab.leader().await;

@@ -30,6 +30,7 @@ async fn lab_with(disk: impl Fn(u64) -> DiskOptions, nodes: u64) -> Lab {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_restarted_follower_that_cannot_catch_up_costs_the_others_nothing() {
     let percent = Arc::new(AtomicU64::new(100));
     let mut lab = Lab::new(3, 10_000);
@@ -137,6 +138,7 @@ async fn the_log_stays_within_its_bytes_and_nothing_unarchived_is_lost() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root"]
 async fn a_small_disk_fills_up_and_the_node_lives() {
     let mut lab = Lab::new(3, 10_000);
     lab.timing = steady();

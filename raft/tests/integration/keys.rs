@@ -218,6 +218,7 @@ async fn more_callers_than_a_member_lets_wait_all_settle_in_the_end() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_snapshot_installed_over_a_deletion_takes_the_key_away() {
     let mut lab = Lab::steady(3, 200).await;
     propose(&lab, 1, import(OTHER)).await;

@@ -70,6 +70,7 @@ async fn a_leader_that_answers_no_call_resigns() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_member_too_far_to_serve_is_named_with_its_round_trip() {
     let lab = lab_with_roads().await;
     lab.road(3).delay(Duration::from_millis(350));
@@ -92,6 +93,7 @@ async fn a_node_on_another_continent_joins() {
 
 /// What the follower has missed fills several appends, and each takes longer than openraft waits for any answer.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_follower_catches_up_over_a_thin_link() {
     let mut lab = lab_with_roads().await;
     let follower = lab.follower().await;

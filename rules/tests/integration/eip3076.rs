@@ -14,6 +14,7 @@ use std::collections::BTreeSet;
 const FILES: usize = 38;
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn official_set() {
     let folder = need::vectors("eip3076");
     let mut paths: Vec<_> = std::fs::read_dir(folder).unwrap().map(|entry| entry.unwrap().path()).collect();

@@ -49,6 +49,7 @@ const FILES: [(&str, Expect); 14] = [
 ];
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn every_file_is_refused_or_tolerated_for_a_reason() {
     let folder = need::vectors("interchange-malformed");
     let present = std::fs::read_dir(&folder).unwrap().count();

@@ -63,6 +63,7 @@ fn networks() -> [Network; 4] {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn damaged_bodies_are_answered() {
     let kats = kats();
     let networks = networks();
@@ -97,6 +98,7 @@ fn damaged_bodies_are_answered() {
 
 /// Well-formed JSON with misplaced values, which byte damage rarely produces.
 #[test]
+#[ignore = "needs the test vectors"]
 fn bodies_with_values_of_other_bodies_are_answered() {
     let kats = kats();
     let networks = networks();

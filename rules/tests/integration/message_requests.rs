@@ -51,6 +51,7 @@ fn every_required_field_is_named_when_it_is_missing_or_null() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn every_required_field_is_named_when_it_is_missing_or_null_in_every_fork() {
     let removed = remove_each_field(one_of_each(kats()));
     assert!(removed > 500, "only {removed} fields");
@@ -93,6 +94,7 @@ fn every_wrong_value_is_named_with_its_field() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn every_wrong_value_is_named_with_its_field_in_every_fork() {
     let replaced = replace_each_value(one_of_each(kats()));
     assert!(replaced > 2000, "only {replaced} values");
@@ -160,6 +162,7 @@ const MOMENTS: &[(&str, &[&str])] = &[
 
 /// The future-slot bound and the fee recipient list must see the values in the body.
 #[test]
+#[ignore = "needs the test vectors"]
 fn the_particulars_of_a_request_are_those_of_its_body() {
     let kats = kats();
     let network = mainnet();
@@ -200,6 +203,7 @@ fn the_particulars_of_a_request_are_those_of_its_body() {
 
 /// An attestation cannot hide a future slot or epoch behind its other fields.
 #[test]
+#[ignore = "needs the test vectors"]
 fn the_furthest_number_of_an_attestation_counts() {
     let kats = kats();
     let network = mainnet();
@@ -233,6 +237,7 @@ fn types_are_known_in_any_case_and_under_their_aliases() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn types_are_known_in_any_case_and_under_their_aliases_in_every_fork() {
     check_spellings(one_of_each(kats()));
 }
@@ -271,6 +276,7 @@ fn unknown_types_and_the_withdrawal_keys_type_are_refused() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn gloas_objects_may_be_bare_and_under_lighthouses_names() {
     let network = mainnet();
     for (name, key, alias) in [
@@ -290,6 +296,7 @@ fn gloas_objects_may_be_bare_and_under_lighthouses_names() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn versions_of_blocks_are_upper_case_and_those_of_other_objects_in_any_case() {
     let mut block = kat("fulu_block_v2");
     block.request["beacon_block"]["version"] = json!("fulu");
@@ -308,6 +315,7 @@ fn versions_of_blocks_are_upper_case_and_those_of_other_objects_in_any_case() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn the_version_of_an_aggregate_must_fit_the_schedule_where_there_is_one() {
     let electra = kat("electra_aggregate_and_proof_v2");
     let mut wrong = electra.request.clone();
@@ -337,6 +345,7 @@ fn mainnet_with_gloas(epoch: u64) -> Network {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn a_block_is_a_header_or_for_the_first_two_forks_whole_but_not_both() {
     let altair = kat("altair_block_v2");
     let fulu = kat("fulu_block_v2");
@@ -353,6 +362,7 @@ fn a_block_is_a_header_or_for_the_first_two_forks_whole_but_not_both() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn fork_info_is_not_read_where_no_chain_is_meant_and_must_be_whole_elsewhere() {
     for name in ["validator_registration", "deposit", "gloas_builder_request_auth"] {
         let mut kat = kat(name);
@@ -374,6 +384,7 @@ fn fork_info_is_not_read_where_no_chain_is_meant_and_must_be_whole_elsewhere() {
 
 /// EIP-7044: an exit may name an epoch before Deneb on a chain that is past it.
 #[test]
+#[ignore = "needs the test vectors"]
 fn an_old_exit_has_the_capella_domain_when_the_chain_is_past_deneb() {
     let mut kat = kat("fulu_voluntary_exit_current_fork_info");
     let exit = json!({ "epoch": "100", "validator_index": "99" });
@@ -389,6 +400,7 @@ fn an_old_exit_has_the_capella_domain_when_the_chain_is_past_deneb() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn plain_numbers_unknown_fields_and_missing_prefixes_are_taken() {
     let kat = kat("fulu_attestation");
     let mut body = kat.request.clone();
@@ -405,6 +417,7 @@ fn plain_numbers_unknown_fields_and_missing_prefixes_are_taken() {
 
 /// Parsers disagree on which duplicate field wins, so what was checked and what is signed could differ.
 #[test]
+#[ignore = "needs the test vectors"]
 fn a_field_given_twice_is_refused_wherever_it_stands() {
     let kat = kat("fulu_attestation");
     let text = kat.request.to_string();
@@ -423,6 +436,7 @@ fn a_field_given_twice_is_refused_wherever_it_stands() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn both_spellings_of_the_signing_root_must_be_right() {
     let mut kat = kat("fulu_attestation");
     kat.request["signing_root"] = json!(kat.signing_root);
@@ -449,6 +463,7 @@ fn bodies_made_to_exhaust_are_refused_early() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn lists_longer_than_their_limit_are_refused() {
     let mut kat = kat("phase0_block_v2");
     let slashing = kat.request["beacon_block"]["block"]["body"]["proposer_slashings"][0].clone();

@@ -9,6 +9,7 @@ use consigner_testkit::need;
 const NEWER: &[(&str, Fork)] = &[("sepolia", Fork::Gloas), ("hoodi", Fork::Gloas), ("lukso", Fork::Fulu)];
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn the_table_equals_the_files() {
     for name in Network::NAMES.iter().filter(|name| **name != "plataberget") {
         let builtin = Network::by_name(name).unwrap();
@@ -24,6 +25,7 @@ fn the_table_equals_the_files() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn the_specifications_own_configurations_are_read() {
     for name in ["mainnet", "minimal"] {
         let path = need::vectors(&format!("consensus-specs/configs/{name}.yaml"));
@@ -36,6 +38,7 @@ fn the_specifications_own_configurations_are_read() {
 
 /// The preset values that the binary holds are those of the specification's presets.
 #[test]
+#[ignore = "needs the test vectors"]
 fn presets_equal_the_specifications() {
     for name in ["mainnet", "minimal"] {
         let preset = *Network::by_name(name).unwrap().preset();

@@ -39,6 +39,7 @@ fn every_type_has_a_known_root() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn every_known_answer_is_met() {
     let kats = kats();
     assert!(kats.len() >= 118, "only {} vectors", kats.len());
@@ -54,6 +55,7 @@ fn every_known_answer_is_met() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn every_known_answer_is_met_without_the_clients_root() {
     let kats = kats();
     let network = Network::by_name("mainnet").unwrap();
@@ -64,6 +66,7 @@ fn every_known_answer_is_met_without_the_clients_root() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn another_root_than_the_payloads_is_refused_with_both() {
     let kats = kats();
     let network = Network::by_name("mainnet").unwrap();
@@ -82,6 +85,7 @@ fn another_root_than_the_payloads_is_refused_with_both() {
 }
 
 #[test]
+#[ignore = "needs the test vectors"]
 fn requests_that_lodestar_sent_have_its_roots() {
     let minimal = std::fs::read_to_string(need::vectors("networks/minimal.yaml")).unwrap();
     let mut seen = 0;
@@ -114,6 +118,7 @@ fn requests_that_lodestar_sent_have_its_roots() {
 
 /// Uses the examples of Web3Signer's OpenAPI file that are internally consistent.
 #[test]
+#[ignore = "needs the test vectors"]
 fn openapi_examples_have_their_roots() {
     let path = need::vectors("openapi/web3signer/signing/paths/sign.yaml");
     let description: Value = serde_saphyr::from_str(&std::fs::read_to_string(path).unwrap()).unwrap();
@@ -153,6 +158,7 @@ fn openapi_examples_have_their_roots() {
 
 /// Teku's bodies carry mock roots and fork versions, so only their shape is tested: they fail at the root and nowhere else.
 #[test]
+#[ignore = "needs the test vectors"]
 fn bodies_of_teku_have_a_known_shape() {
     let files = files("clients/teku");
     let network = network_file("minimal");
@@ -178,6 +184,7 @@ fn bodies_of_teku_have_a_known_shape() {
 
 /// Every attestation is parsed and hashed, so print the cost. The bound is loose, for debug builds on busy machines.
 #[test]
+#[ignore = "needs the test vectors"]
 fn an_attestation_is_understood_quickly() {
     let kats = kats();
     let network = Network::by_name("mainnet").unwrap();

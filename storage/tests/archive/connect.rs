@@ -26,6 +26,7 @@ async fn refused(what: &str, db: ArchiveDb, class: &str, named: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn who_is_not_right_gets_the_reason() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
@@ -111,6 +112,7 @@ async fn loose(servers: &Servers) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn a_channel_is_bound_where_it_can_be_and_a_silent_server_costs_the_deadline() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());

@@ -21,6 +21,7 @@ fn allowed(postgres: &Postgres, database: &str, role: &str, statement: &str) -> 
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn the_writer_only_adds_and_the_reader_only_looks() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());

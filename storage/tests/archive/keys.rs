@@ -16,6 +16,7 @@ fn entries(entries: Vec<(u64, Vec<Change>)>) -> Vec<ArchiveRow> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn deleted_keys_and_those_of_another_cluster_are_named() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());

@@ -6,6 +6,7 @@ use crate::common::{Route, Servers, identity, roles};
 use consigner_testkit::postgres::{OWNER, READER, WRITER};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn a_migration_says_what_it_would_do_and_does_it_once() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
@@ -83,6 +84,7 @@ async fn versions(servers: &Servers, database: &str, archive: &mut consigner_sto
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn another_cluster_comes_in_only_by_an_operators_word() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());

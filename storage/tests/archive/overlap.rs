@@ -5,6 +5,7 @@ use consigner_rules::archive::ArchiveCursor;
 use crate::common::{Route, Servers, batch, begin, one_of_each, vote};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn the_same_rows_again_change_nothing_and_others_are_a_conflict() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());

@@ -12,6 +12,7 @@ use crate::life::{ENTRIES, archived};
 use consigner_testkit::postgres::READER;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn rows_come_back_whole_and_in_order() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
@@ -96,6 +97,7 @@ fn duty(change: &Change) -> Option<(AgreedDuty, bool)> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn gaps_are_listed_and_are_no_fault() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());

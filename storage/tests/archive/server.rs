@@ -4,6 +4,7 @@ use consigner_testkit::pgbouncer::PgBouncer;
 use consigner_testkit::postgres::{Postgres, ServerCertificate, WRITER};
 
 #[test]
+#[ignore = "needs Postgres and PgBouncer"]
 fn a_server_dies_comes_back_and_shows_another_certificate() {
     let dir = tempfile::tempdir().unwrap();
     let postgres = Postgres::start(dir.path());

@@ -94,6 +94,7 @@ fn other(column: &str, kind: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn every_altered_column_of_every_table_is_named() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
@@ -118,6 +119,7 @@ async fn every_altered_column_of_every_table_is_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn rows_that_are_deleted_doubled_moved_or_swapped_are_named() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
@@ -161,6 +163,7 @@ async fn rows_that_are_deleted_doubled_moved_or_swapped_are_named() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn who_the_archive_is_of_is_proven_by_how_it_began() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
@@ -187,6 +190,7 @@ async fn who_the_archive_is_of_is_proven_by_how_it_began() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn rows_of_nobody_are_named_in_every_table() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
@@ -206,6 +210,7 @@ async fn rows_of_nobody_are_named_in_every_table() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn batches_ends_and_strangers_are_named() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());

@@ -76,6 +76,7 @@ impl Case<'_> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn a_database_in_trouble_keeps_all_or_nothing() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
@@ -206,6 +207,7 @@ async fn reached(case: &Case<'_>) -> (Archive, ArchivedCluster) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn a_batch_is_on_the_disk_before_it_is_reported() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());

@@ -10,6 +10,7 @@ use consigner_testkit::pgbouncer::PgBouncer;
 use consigner_testkit::postgres::READER;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn some_thousand_rows_are_proven_while_more_come() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());

@@ -41,6 +41,7 @@ async fn two_lives(servers: &Servers) -> (Archive, [ArchivedCluster; 2], [Vec<Ar
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn maxima_cover_rows_imports_gaps_and_floors_and_web3signer_reads_them() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());

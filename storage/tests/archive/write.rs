@@ -6,6 +6,7 @@ use crate::common::{Route, Servers, batch, begin, history, identity, one_of_each
 use consigner_testkit::postgres::OWNER;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn what_is_written_lies_there_once_and_the_head_says_so() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
@@ -76,6 +77,7 @@ fn links(servers: &Servers, database: &str, marks: &[ArchiveCursor]) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn of_two_writers_one_finds_that_the_head_moved() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
@@ -103,6 +105,7 @@ async fn of_two_writers_one_finds_that_the_head_moved() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn the_writer_makes_the_partitions_that_its_rows_need() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());
@@ -137,6 +140,7 @@ async fn the_writer_makes_the_partitions_that_its_rows_need() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres and PgBouncer"]
 async fn a_batch_that_does_not_follow_from_its_marks_is_never_sent() {
     let dir = tempfile::tempdir().unwrap();
     let servers = Servers::start(dir.path());

@@ -1,6 +1,5 @@
 //! Runs an installed load balancer with a configuration from `deploy/`, replacing only addresses and paths.
 
-use consigner_chaos::fleet::DEADLINE;
 use consigner_chaos::oracle::RequestRecorder;
 use consigner_net::ClientTls;
 use consigner_testkit::need;
@@ -10,7 +9,6 @@ use consigner_testkit::wait::Deadline;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::time::{Duration, Instant};
 use tempfile::TempDir;
 use tokio::process::Child;
 

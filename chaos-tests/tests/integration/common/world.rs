@@ -16,7 +16,6 @@ use consigner_rules::PublicKey;
 use consigner_testkit::wait::until;
 use http::Method;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 

@@ -23,6 +23,7 @@ use table::{AROUND, OPERATING, SIGNING, TOKENS};
 const ANSWERS_MIN: usize = 10;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs curl"]
 async fn every_node_answers_and_records_as_the_table_says_before_and_after_a_policy() {
     let begun = Instant::now();
     let mut scene = Scene::start().await;

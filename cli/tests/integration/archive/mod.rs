@@ -15,6 +15,7 @@ use site::Site;
 use std::collections::BTreeSet;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs Postgres"]
 async fn rows_stand_once_whatever_happens_to_the_database() {
     let dir = tempfile::tempdir().unwrap();
     let postgres = Postgres::start(dir.path());

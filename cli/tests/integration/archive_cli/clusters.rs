@@ -74,6 +74,7 @@ fn export(postgres: &Postgres, database: &str, to: &Path, more: &[&str], expecte
 }
 
 #[test]
+#[ignore = "needs Postgres"]
 fn clusters_that_follow_each_other_are_exported_and_let_in_together() {
     let dir = tempfile::tempdir().unwrap();
     let postgres = Postgres::start(dir.path());

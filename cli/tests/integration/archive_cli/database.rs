@@ -1,7 +1,7 @@
 //! Runs docs/ARCHIVE.md step by step, then checks its commands. All steps share one cluster and one Postgres.
 
 use super::{archive, archive_json, interchange, sign_steps, targets};
-use crate::common::{output, start_dev};
+use crate::common::{binary, output, start_dev};
 use consigner_rules::PublicKey;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::postgres::Postgres;
@@ -36,7 +36,7 @@ impl Place {
         let open = std::os::unix::fs::PermissionsExt::from_mode(0o755);
         std::fs::set_permissions(work.path(), open).unwrap();
         let postgres = Postgres::start(&database);
-        std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_consigner"), place.join("bin/consigner")).unwrap();
+        std::os::unix::fs::symlink(binary(), place.join("bin/consigner")).unwrap();
         for role in ROLES {
             postgres.issue(role, role);
             for file in [format!("{role}.pem"), format!("{role}-key.pem")] {
@@ -116,6 +116,7 @@ impl Place {
 }
 
 #[test]
+#[ignore = "needs Postgres"]
 fn the_archive_as_its_document_sets_it_up() {
     let place = Place::new();
     for step in ["roles", "migrate", "configure"] {

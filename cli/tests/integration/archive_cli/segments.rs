@@ -39,6 +39,7 @@ fn rows(data_dir: &str) -> usize {
 }
 
 #[test]
+#[ignore = "needs cp"]
 fn a_node_is_its_own_archive() {
     let work = tempfile::tempdir().unwrap();
     let (dir, port) = (work.path().join("dev"), reserve_nodes(1).to_string());

@@ -196,6 +196,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres"]
 async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
     let dir = tempfile::tempdir().unwrap();
     let files = tempfile::tempdir().unwrap();

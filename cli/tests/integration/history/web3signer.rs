@@ -131,6 +131,7 @@ fn fill(postgres: &Postgres, keys: &[PublicKey], root: &str, epoch: u64) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs Postgres"]
 async fn a_thousand_validators_move_over_in_one_command() {
     let (dir, files) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     let (dir, files) = (dir.path(), files.path());

@@ -37,6 +37,7 @@ fn hosts_of_every_form_get_files_that_pass_the_checks() {
 }
 
 #[test]
+#[ignore = "needs bash"]
 fn secrets_are_private_and_each_ca_signs_one_group() {
     let site = Site::new();
     site.ends(0, &format!("{INIT} --host 10.0.0.1,10.0.0.2,10.0.0.3"));
@@ -64,6 +65,7 @@ fn secrets_are_private_and_each_ca_signs_one_group() {
 }
 
 #[test]
+#[ignore = "needs bash"]
 fn bad_input_is_named_and_leaves_nothing() {
     let site = Site::new();
     for (flags, said) in [
@@ -100,6 +102,7 @@ fn bad_input_is_named_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "needs bash"]
 fn no_key_is_ever_overwritten() {
     let site = Site::new();
     site.ends(0, &format!("{INIT} --host a"));
@@ -122,6 +125,7 @@ fn no_key_is_ever_overwritten() {
 
 #[test]
 #[cfg(all(feature = "aws", feature = "vault"))]
+#[ignore = "needs bash"]
 fn a_named_sealer_takes_the_place_of_the_key_file() {
     for (flags, setting) in [
         ("--aws-kms arn:aws:kms:eu-west-1:111122223333:alias/a", "region: \"eu-west-1\""),
@@ -138,6 +142,7 @@ fn a_named_sealer_takes_the_place_of_the_key_file() {
 }
 
 #[test]
+#[ignore = "needs bash"]
 fn renewal_tells_of_a_ca_that_ends_or_is_gone() {
     let site = Site::new();
     site.ends(0, &format!("{INIT} --host a"));

@@ -1,6 +1,7 @@
 //! The commands of docs/INSTALL.md as they stand, on four machines made of namespaces.
 
 use super::site::{Site, VARIABLES, ended, objections};
+use crate::common::binary;
 use consigner_devnet::signing::{Chain, Duty};
 use consigner_rules::Network;
 use consigner_testkit::need;
@@ -28,6 +29,7 @@ fn ten_commands_are_enough() {
 }
 
 #[test]
+#[ignore = "needs root, iproute2, HAProxy and curl"]
 fn the_manual_leads_to_a_signature_through_haproxy() {
     for program in ["haproxy", "curl", "ip", "unshare", "nsenter", "setpriv"] {
         need::program(program);
@@ -65,7 +67,7 @@ fn the_manual_leads_to_a_signature_through_haproxy() {
         .args(["-s", "KILL", "300", "unshare"])
         .args(namespaces)
         .arg(source.join("tests/integration/init/machines.sh"));
-    machines.arg(env!("CARGO_BIN_EXE_consigner")).arg(source.join("../deploy/systemd/consigner.service"));
+    machines.arg(binary()).arg(source.join("../deploy/systemd/consigner.service"));
     let said = ended(0, machines.current_dir(site.path("")).envs(VARIABLES).env("PUBKEY", &public_key));
     assert!(said.contains(&public_key), "the import does not print the key: {said}");
 

@@ -16,6 +16,7 @@ fn write_key(site: &Site) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy"]
 async fn a_cluster_is_formed_once_and_a_lost_node_is_replaced() {
     let mut site = Site::new();
     let hosts = [1, 2, 3].map(|place| site.host(place));
@@ -87,6 +88,7 @@ fn wait_for(site: &Site, host: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs openssl"]
 async fn a_running_node_serves_renewed_certificates() {
     need::program("openssl");
     let site = formed_alone("--days 20", |_| ());
@@ -114,6 +116,7 @@ async fn a_running_node_serves_renewed_certificates() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs openssl"]
 async fn the_operators_own_ca_signs_the_requests() {
     need::program("openssl");
     let site = formed_alone("--requests", |site| {

@@ -45,6 +45,7 @@ async fn assert_signs(site: &Site, node: u16, secret: &SecretKey) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn enclaves_are_unlocked_and_take_secrets_that_no_node_sees() {
     let mut site = Site::start(&[WITHIN, APART, APART]);
     site.initialise().await;
@@ -105,6 +106,7 @@ async fn enclaves_are_unlocked_and_take_secrets_that_no_node_sees() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
     // The node itself expects nothing of its keyholder, like one that was taken over.
     let mut site = Site::start(&[APART]);
@@ -165,6 +167,7 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
     let mut site = Site::start(&[APART]);
     site.start_keyholder(1, None).await;

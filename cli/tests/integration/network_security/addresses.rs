@@ -98,6 +98,7 @@ fn start_balancer(haproxy: &std::path::Path, site: &Site) -> Server {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs HAProxy"]
 async fn behind_a_balancer_it_is_the_client_that_counts() {
     let mut site = Site::new();
     site.start("api: {ip-allowlist: [127.0.0.1, 127.0.0.4], balancers: [127.0.0.3]}\n");

@@ -121,6 +121,7 @@ fn a_bad_file_stops_the_start_with_its_key_and_the_reason() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_wrong_password_stops_the_start_and_is_not_repeated() {
     let openssl = need::program("openssl");
     let place = Place::new();

@@ -30,6 +30,7 @@ fn key_store(openssl: &Path, site: &Site) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs openssl"]
 async fn a_key_store_and_known_clients_as_web3signer_has_them() {
     let openssl = need::program("openssl");
     let mut site = Site::new();
@@ -76,6 +77,7 @@ async fn status_of_cluster(site: &Site, identity: &ClientTls) -> Option<StatusCo
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs openssl"]
 async fn administrators_have_a_ca_of_their_own_and_clients_speak_tls_1_3_only() {
     let mut site = Site::new();
     let operators = Authority::new(&site, "operators");

@@ -18,6 +18,7 @@ const OVERLAY: &str = "api: {clients: [dev-client, vc-1], tls: {crl: [../clients
 
 #[tokio::test(flavor = "multi_thread")]
 #[expect(clippy::print_stderr, reason = "the measured time belongs into the record of a run")]
+#[ignore = "needs openssl"]
 async fn a_client_that_is_revoked_is_out_at_once_and_its_connection_closed() {
     let mut site = Site::new();
     let authority = Authority::of_dev(&site);

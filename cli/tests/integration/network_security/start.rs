@@ -98,6 +98,7 @@ fn what_run_refuses_the_checks_refuse_and_only_a_lasting_mistake_is_exit_code_2(
 }
 
 #[test]
+#[ignore = "slow"]
 fn what_others_will_refuse_is_a_warning() {
     let place = Place::new();
     let site = &place.site;
@@ -183,6 +184,7 @@ fn what_the_user_of_the_node_cannot_read_is_said() {
 }
 
 #[test]
+#[ignore = "needs openssl"]
 fn a_certificate_of_version_1_is_called_so() {
     let openssl = need::program("openssl");
     let place = Place::new();

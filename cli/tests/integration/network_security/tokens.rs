@@ -26,6 +26,7 @@ async fn get(client: &ClusterClient, path: &str, token: Option<&str>) -> Option<
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs curl"]
 async fn a_token_in_the_url_signs_through_its_own_listener_and_nowhere_else() {
     let mut site = Site::new();
     let (admin_port, token_port) = (site.port(2), site.port(3));

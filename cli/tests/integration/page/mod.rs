@@ -162,6 +162,7 @@ fn check_layout(browser: &mut Browser, state: &str) {
 }
 
 #[test]
+#[ignore = "needs Chromium"]
 fn the_page_tells_in_every_state_whether_everything_is_signing() {
     let browser = &mut Browser::start();
     let mut site = Site::start(3, 6);

@@ -76,6 +76,7 @@ fn run_with_memlock(dir: &Path, bytes: usize) -> (String, String) {
 }
 
 #[test]
+#[ignore = "needs prlimit"]
 fn keys_fit_into_sixteen_locked_pages_and_none_is_a_warning() {
     let dir = tempfile::tempdir().unwrap();
     cluster_of_one(dir.path());
@@ -113,6 +114,7 @@ fn credential_acl(uid: u32) -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_sealing_key_may_be_shared_with_the_node_alone() {
     const NODE: u32 = 54321;
     need::root();

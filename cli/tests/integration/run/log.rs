@@ -84,6 +84,7 @@ async fn a_node_signs_while_nobody_reads_its_log_and_tells_afterwards_what_it_dr
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_log_that_nobody_reads_keeps_no_node_and_no_sidecar_from_serving_or_ending() {
     let dir = tempfile::tempdir().unwrap();
     cluster_of_one(dir.path());

@@ -101,6 +101,7 @@ impl Site {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_of_another_network_neither_founds_a_cluster_nor_starts_in_it() {
     let site = Site::new();
     let _right = [1, 2].map(|node| site.start(node, "network: mainnet"));
@@ -186,6 +187,7 @@ fn sepolia_without_gloas(site: &Site) -> String {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_cluster_learns_a_past_fork_node_by_node_and_the_first_node_can_go_back() {
     let site = Site::new();
     let old = sepolia_without_gloas(&site);

@@ -18,6 +18,7 @@ fn until_logged(log: &Path, words: &str) {
 }
 
 #[test]
+#[ignore = "needs mkfifo"]
 fn a_start_that_hangs_says_where_and_is_ended_but_not_one_that_waits_for_its_cluster() {
     let dir = tempfile::tempdir().unwrap();
     cluster_of_one(dir.path());

@@ -172,6 +172,7 @@ async fn batch_at_a_follower(cluster: &Cluster, follower: &NodeEntry, collector:
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_request_is_one_trace_across_follower_leader_and_signing_thread() {
     let collector = Collector::start(None).await;
     // The follower must stay one, also if a busy machine stalls the leader.
@@ -226,6 +227,7 @@ async fn a_request_is_one_trace_across_follower_leader_and_signing_thread() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_failing_collector_costs_counted_drops_and_no_signature() {
     let collector = Collector::start(None).await;
     let cluster = Cluster::start(1, &format!("traces: {{endpoint: \"{}\"}}", collector.url), &[]).await;

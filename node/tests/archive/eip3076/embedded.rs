@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "needs the test vectors"]
 async fn what_segments_hold_leads_to_the_same_verdicts_elsewhere() {
     let vectors = vectors::load();
     let mut played = play(&vectors).await;

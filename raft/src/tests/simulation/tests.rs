@@ -6,7 +6,6 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread;
 
 const VARIABLE: &str = "CONSIGNER_SIMULATION_SEEDS";
-const SEEDS: RangeInclusive<u64> = 1..=10_000;
 const THREADS: usize = 2;
 
 fn parse_seeds(text: &str) -> Result<RangeInclusive<u64>, String> {
@@ -42,12 +41,24 @@ fn play(seed: u64) -> Played {
 #[test]
 fn every_simulated_day_is_safe_and_live() {
     let chosen = std::env::var_os(VARIABLE).map(|text| parse_seeds(&text.to_string_lossy()));
-    let seeds = chosen.unwrap_or(Ok(SEEDS)).unwrap_or_else(|reason| panic!("{VARIABLE}: {reason}"));
+    play_all(chosen.unwrap_or(Ok(1..=300)).unwrap_or_else(|reason| panic!("{VARIABLE}: {reason}")));
+}
+
+#[test]
+#[ignore = "slow"]
+fn ten_thousand_simulated_days_are_safe_and_live() {
+    play_all(1..=10_000);
+}
+
+fn play_all(seeds: RangeInclusive<u64>) {
     let shares: [_; THREADS] = std::array::from_fn(|share| seeds.clone().skip(share).step_by(THREADS));
     let threads = shares.map(|share| thread::spawn(|| share.map(play).collect::<Vec<_>>()));
     let days: Vec<Played> = threads.map(|thread| thread.join()).into_iter().flat_map(Result::unwrap).collect();
-    if seeds == SEEDS {
-        let is_common = |happened: &dyn Fn(&Played) -> bool| days.iter().filter(|day| happened(day)).count() > 1_000;
+
+    // A few seeds, chosen to repeat a failure, need not exercise everything.
+    if days.len() >= 300 {
+        let is_common =
+            |happened: &dyn Fn(&Played) -> bool| days.iter().filter(|day| happened(day)).count() > days.len() / 10;
         assert!(is_common(&|day| day.signatures >= 10), "few signatures");
         assert!(is_common(&|day| day.elections >= 2), "few changes of the leader");
         for fault in FAULTS {

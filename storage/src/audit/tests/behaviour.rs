@@ -137,6 +137,7 @@ fn the_oldest_files_are_deleted_on_request_and_the_chain_says_so() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_hundred_thousand_lines_verify() {
     let disk = SimDisk::new(6);
     let options = AuditOptions { rotate_bytes: 8 * 1024 * 1024, checkpoint_lines: 1000, ..small() };
