@@ -4,9 +4,10 @@ on:
   push:
     branches: [main]
   pull_request:
-  # Advisories appear without a commit.
+  # Runs the long tests too. Also, advisories appear without a commit.
   schedule:
     - cron: "17 4 * * 1"
+  workflow_dispatch:
   workflow_call:
 
 permissions:
@@ -19,19 +20,55 @@ concurrency:
 jobs:
   test:
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    strategy:
+      fail-fast: false
+      matrix:
+        script: >-
+          ${{ fromJSON((github.event_name == 'schedule' || github.event_name == 'workflow_dispatch')
+          && '["run", "scheduled"]' || '["run"]') }}
+    timeout-minutes: ${{ matrix.script == 'run' && 60 || 300 }}
+    env:
+      # No public repository holds these vectors; .ci/install downloads all others at their pinned commits. The job
+      # `manifests` has Helm and Compose.
+      CONSIGNER_ALLOW_MISSING: vectors/bls/* vectors/signing-kat vectors/clients/lodestar helm Compose actionlint
     steps:
       - uses: actions/checkout@v5
         with:
+          # The last release is built from the history.
+          fetch-depth: 0
           persist-credentials: false
       - name: Make room, as nodes stop signing on a disk that is 95 % full
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       # Privileged, because tests make namespaces, loop devices and a Docker engine of their own.
-      - name: Run .ci/run on Debian
+      - name: Run .ci/${{ matrix.script }} on Debian
         run: >-
           docker run --rm --init --privileged --cgroupns=host --volume /dev:/dev --volume /tmp
-          --volume "$PWD:/source" --workdir /source rust:1.95.0-bookworm
-          sh -c 'git config --global safe.directory /source && .ci/run'
+          --env CONSIGNER_ALLOW_MISSING --volume "$PWD:/source" --workdir /source rust:1.95.0-bookworm
+          sh -c 'git config --global safe.directory /source && .ci/${{ matrix.script }}'
+
+  # The README's two commands, as an ordinary user with nothing installed.
+  aarch64:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - run: cargo run -- dev --tour
+      - run: cargo test --workspace
+
+  # Nodes and tests need Linux; an operator's commands do not.
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: rustup toolchain install
+      - run: cargo clippy --workspace --locked -- -D warnings
+      - run: cargo run --locked -- init --to "$RUNNER_TEMP/cluster" --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3
 
   # The runner has Helm and Compose, which the container above lacks.
   manifests:
