@@ -12,21 +12,25 @@ fix:
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
     cargo fmt --all
 
-# All tests.
+# The quick suite.
 test *ARGS:
     cargo test --workspace {{ARGS}}
 
-# The chaos tests alone: real processes, killed and paused.
+# Every test that the quick suite ignores.
+full *ARGS:
+    .ci/full-suite {{ARGS}}
+
+# The chaos tests of the full suite: real processes, killed and paused.
 chaos *ARGS:
-    cargo test -p consigner-chaos-tests {{ARGS}}
+    .ci/full-suite chaos-tests:: {{ARGS}}
 
 # A cluster of three nodes on this machine, until Ctrl-C.
 cluster *ARGS:
-    cargo run --release -- dev {{ARGS}}
+    cargo run -- dev {{ARGS}}
 
 # Three nodes shown working, then stopped.
 tour *ARGS:
-    cargo run --release -- dev --tour {{ARGS}}
+    cargo run -- dev --tour {{ARGS}}
 
 # Everything that CI does.
 ci:
