@@ -2,6 +2,7 @@
 
 use super::{Cli, Command, output};
 use clap::{CommandFactory as _, Parser as _};
+use consigner_testkit::process::in_clean_child;
 
 fn accepted(line: &str) -> Cli {
     Cli::read(line.split_whitespace().map(Into::into).collect()).unwrap_or_else(|error| panic!("{line}: {error}"))
@@ -83,6 +84,11 @@ fn the_commands_of_the_contract_are_understood() {
 
 #[test]
 fn what_makes_no_sense_is_refused() {
+    // CONSIGNER_CONFIG would complete some of these lines.
+    if !in_clean_child() {
+        return;
+    }
+
     for line in [
         "consigner",
         "consigner run",

@@ -1,7 +1,7 @@
 //! Child processes that see nothing of the developer's environment, and end with their test.
 
 use crate::wait::{Deadline, eventually};
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 use std::ffi::OsStr;
 use std::ops::{Deref, DerefMut};
 use std::process::{Child, Command, Output, Stdio};
@@ -11,8 +11,9 @@ use tempfile::{NamedTempFile, TempDir};
 /// The only variables that children inherit. Profiles, credentials and proxies would lead them to real services.
 const INHERITED: [&str; 4] = ["PATH", "TMPDIR", "RUST_BACKTRACE", "LLVM_PROFILE_FILE"];
 
-/// Where the program under test and the prerequisites are; a test that runs itself again must know that too.
-const LOCATIONS: [&str; 4] = ["CONSIGNER_BIN", "CONSIGNER_VECTORS", "CONSIGNER_MOTO", "CONSIGNER_BAO"];
+/// What a test that runs itself again inherits in addition.
+const TEST_SETTINGS: [&str; 5] =
+    ["CONSIGNER_TEST_SEED", "CONSIGNER_BIN", "CONSIGNER_VECTORS", "CONSIGNER_MOTO", "CONSIGNER_BAO"];
 
 /// The time limit of [`output`].
 const RUN_TIME_MAX: Duration = Duration::from_secs(180);
@@ -63,7 +64,7 @@ pub fn this_test() -> Command {
     let mut command = command(std::env::current_exe().unwrap());
     command.args([name, "--exact", "--nocapture"]).env(CHILD, "1");
     command.args(is_full_suite().then_some("--include-ignored"));
-    inherit(&mut command, LOCATIONS);
+    inherit(&mut command, TEST_SETTINGS);
     command
 }
 
@@ -91,6 +92,17 @@ pub fn in_child<K: AsRef<OsStr>, V: AsRef<OsStr>>(environment: &[(K, V)]) -> boo
         assert_passes(this_test().envs(environment.iter().map(|(name, value)| (name, value))));
     }
     is_child()
+}
+
+/// Like [`in_child`], for code that must see no variable of the developer, such as a proxy.
+pub fn in_clean_child() -> bool {
+    in_child::<&str, &str>(&[])
+}
+
+/// For tests with hundreds of connections: the tests of a process share a soft limit, which is usually 1,024.
+pub fn raise_open_file_limit() {
+    let limit = getrlimit(Resource::Nofile);
+    setrlimit(Resource::Nofile, Rlimit { current: limit.maximum, ..limit }).unwrap();
 }
 
 fn inherit<'a>(command: &mut Command, names: impl IntoIterator<Item = &'a str>) {

@@ -3,6 +3,7 @@
 use crate::common::{STOP, binary, consigner, deployment, output, start_dev};
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
 use consigner_testkit::settings::with_test_defaults;
 use consigner_testkit::wait::eventually;
 use rustix::process::{Pid, Signal, kill_process};
@@ -155,7 +156,7 @@ fn no_server_outlives_a_comparison_that_is_interrupted_or_killed() {
         let dir = tempfile::tempdir().unwrap();
         let log = dir.path().join("progress");
         let mut command = bench(dir.path(), &["--against", binary(), "--validators", "4", "--slots", "1000000"]);
-        let mut running = command.stderr(std::fs::File::create(&log).unwrap()).spawn().unwrap();
+        let mut running = command.stderr(std::fs::File::create(&log).unwrap()).spawn().map(Process).unwrap();
         let line = || std::fs::read_to_string(&log).ok().filter(|progress| progress.ends_with('\n'));
         let scratch = scratch(&eventually("the first line", line));
         eventually("the nodes", || (processes_in(&scratch).len() > 3).then_some(()));

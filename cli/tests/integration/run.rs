@@ -12,6 +12,7 @@ use bytes::Bytes;
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};
 use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
 use consigner_testkit::process::command;
 use consigner_testkit::wait::Deadline;
 use consigner_testkit::wait::eventually;
@@ -92,6 +93,7 @@ async fn a_node_runs_by_itself_tells_metrics_logs_json_and_stops_on_sigterm() {
         .arg(&config)
         .stderr(std::fs::File::create(&log).unwrap())
         .spawn()
+        .map(Process)
         .unwrap();
     let deployment = common::deployment(dir.path());
     let signer = deployment.signer(1).unwrap();
@@ -121,8 +123,13 @@ async fn a_node_whose_log_cannot_be_written_serves_and_stops_in_order() {
     let dir = tempfile::tempdir().unwrap();
     cluster_of_one(dir.path());
     let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
-    let mut node =
-        consigner().args(["run", "--config"]).arg(dir.path().join("node1/config.yaml")).stderr(full).spawn().unwrap();
+    let mut node = consigner()
+        .args(["run", "--config"])
+        .arg(dir.path().join("node1/config.yaml"))
+        .stderr(full)
+        .spawn()
+        .map(Process)
+        .unwrap();
     let deployment = common::deployment(dir.path());
     let signer = deployment.signer(1).unwrap();
     let until = Instant::now() + common::START;

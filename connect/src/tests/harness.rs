@@ -7,6 +7,7 @@ use consigner_net::tls::{ALPN_API, client_config};
 use consigner_net::wire::INSTANCE_HEADER;
 use consigner_net::{ClientTls, HostAllowlist, HttpsClient, Peer, ReloadableTls, Response, ServerTls};
 use consigner_net::{HttpListener, ListenerLimits, ListenerOptions};
+use consigner_testkit::process::raise_open_file_limit;
 use http::header::{CONTENT_TYPE, LOCATION};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
 use http_body_util::{BodyExt as _, Full};
@@ -198,6 +199,7 @@ pub struct World {
 
 impl World {
     pub fn new() -> Self {
+        raise_open_file_limit();
         let dir = tempfile::tempdir().unwrap();
         let certs = CertificateDir::create(dir.path());
         let client = HttpsClient::new(client_config(&tls(&certs), ALPN_API).unwrap(), 8);

@@ -7,6 +7,7 @@ use consigner_keys::sealing::UnwrapError;
 use consigner_keys::{AwsKmsConfig, AwsKmsSealer, Sealer, SealerError, VaultTransitConfig, VaultTransitSealer};
 use consigner_rules::command::DataKey;
 use consigner_testkit::process::in_child;
+use consigner_testkit::process::in_clean_child;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
@@ -229,6 +230,9 @@ async fn a_foreign_blob_is_damage_and_not_an_outage() {
 
 #[tokio::test]
 async fn vault_refusals_name_call_key_and_cure() {
+    if !in_clean_child() {
+        return;
+    }
     let cases: [(u16, &str, Failure, &str); 8] = [
         (
             403,
@@ -260,6 +264,9 @@ async fn vault_refusals_name_call_key_and_cure() {
 
 #[tokio::test]
 async fn vault_hiccups_pass_and_outages_open_the_circuit() {
+    if !in_clean_child() {
+        return;
+    }
     let good = envelope(r#"{"ciphertext":"vault:v1:AAAA","key_version":1}"#);
     let said = good.clone();
     let server = vault_server(move |number| match number {
@@ -282,6 +289,9 @@ async fn vault_hiccups_pass_and_outages_open_the_circuit() {
 
 #[tokio::test(start_paused = true)]
 async fn a_vault_that_says_nothing_costs_bounded_time() {
+    if !in_clean_child() {
+        return;
+    }
     let server = Fake::start(|_, _| Reply::Silence);
     let error = failure(vault(&server).generate(&CLUSTER).await);
     assert!(matches!(error.failure, Failure::TimedOut(_) | Failure::CircuitOpen(_)), "{error}");
@@ -289,6 +299,9 @@ async fn a_vault_that_says_nothing_costs_bounded_time() {
 
 #[tokio::test]
 async fn answers_of_vault_that_make_no_sense_are_not_trusted() {
+    if !in_clean_child() {
+        return;
+    }
     let secret = "c2VjcmV0IG1hdGVyaWFsIG9mIGFuIGFuc3dlcg==";
     let answers = [
         envelope(r#"{"ciphertext":"plain"}"#),
@@ -309,6 +322,9 @@ async fn answers_of_vault_that_make_no_sense_are_not_trusted() {
 
 #[tokio::test]
 async fn a_vault_that_returns_another_data_key_deceives_nobody() {
+    if !in_clean_child() {
+        return;
+    }
     // A server that ignores associated data and returns a plaintext of another cluster.
     let plain = "wsLCwsLCwsLCwsLCwsLCwgAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA==";
     let plain = envelope(&format!(r#"{{"plaintext":"{plain}"}}"#));
@@ -322,6 +338,9 @@ async fn a_vault_that_returns_another_data_key_deceives_nobody() {
 
 #[tokio::test]
 async fn the_token_travels_in_its_header_alone() {
+    if !in_clean_child() {
+        return;
+    }
     let server = vault_server(|_| Reply::Json(200, envelope(r#"{"ciphertext":"vault:v1:AAAA"}"#)));
     vault(&server).generate(&CLUSTER).await.unwrap();
     let requests = server.requests();

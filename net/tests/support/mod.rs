@@ -10,6 +10,7 @@ pub mod logs;
 pub mod pki;
 
 use consigner_testkit::ports::reserve_port;
+use consigner_testkit::process::raise_open_file_limit;
 use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
@@ -54,6 +55,7 @@ impl Open {
 
 pub fn config(name: &str, tls: Option<Arc<ReloadableTls>>) -> ListenerOptions {
     logs::capture();
+    raise_open_file_limit();
     let addr = SocketAddr::from(([127, 0, 0, 1], 0));
     ListenerOptions { name: name.to_owned(), addr, tls, limits: ListenerLimits::default() }
 }

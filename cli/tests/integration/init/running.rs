@@ -3,6 +3,7 @@
 use super::site::{PROFILE, Site, assert_says, ended};
 use crate::common::START;
 use consigner_testkit::need;
+use consigner_testkit::process::Process;
 use consigner_testkit::process::command;
 use consigner_testkit::wait::eventually;
 use http::StatusCode;
@@ -33,7 +34,7 @@ async fn a_cluster_is_formed_once_and_a_lost_node_is_replaced() {
     );
 
     let form = format!("cluster init {PROFILE} --wait 2m");
-    let mut waiting = site.command(&form).spawn().unwrap();
+    let mut waiting = site.command(&form).spawn().map(Process).unwrap();
     site.start("node3");
     assert!(waiting.wait().unwrap().success());
     assert_says(&site.ends(0, &form), &["of 3 members was initialised before"]);

@@ -11,6 +11,7 @@ use consigner_devnet::dev::signal_pid;
 use consigner_devnet::signing::{Duty, Signed, Vote, public_keys};
 use consigner_testkit::cluster::Dev;
 use consigner_testkit::ports::reserve_nodes;
+use consigner_testkit::process::Process;
 use consigner_testkit::wait::eventually;
 use forwarder::Forwarder;
 use rustix::process::Signal;
@@ -93,7 +94,7 @@ impl Site {
     fn watch(&self, flags: &[&str], last: &str) -> Vec<String> {
         let mut command = consigner();
         command.args(["cluster", "status", "--watch", "--dir"]).arg(self.dir.path()).args(flags);
-        let mut child = command.stdout(Stdio::piped()).spawn().unwrap();
+        let mut child = command.stdout(Stdio::piped()).spawn().map(Process).unwrap();
         let mut lines = Vec::new();
         for line in BufReader::new(child.stdout.take().unwrap()).lines().map_while(Result::ok).take(500) {
             lines.push(line);
