@@ -15,3 +15,8 @@ pub mod seed;
 pub mod server;
 pub mod settings;
 pub mod wait;
+
+/// Whether this process was asked to run ignored tests.
+fn is_full_suite() -> bool {
+    std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored")
+}

@@ -3,7 +3,7 @@
 //! A test that has one is marked `#[ignore = "needs ..."]` and asks for it here. If it is missing, the test fails with
 //! a line that `.ci/full-suite` recognizes and reports as the reason for ignoring it. It never passes.
 
-use crate::process::is_full_suite;
+use crate::is_full_suite;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,5 +1,6 @@
 //! Child processes that see nothing of the developer's environment, and end with their test.
 
+use crate::is_full_suite;
 use crate::wait::{Deadline, eventually};
 use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, kill_process, setrlimit};
 use std::ffi::OsStr;
@@ -66,11 +67,6 @@ pub fn this_test() -> Command {
     command.args(is_full_suite().then_some("--include-ignored"));
     inherit(&mut command, TEST_SETTINGS);
     command
-}
-
-/// Whether this process was asked to run ignored tests.
-pub(crate) fn is_full_suite() -> bool {
-    std::env::args().any(|argument| argument == "--ignored" || argument == "--include-ignored")
 }
 
 /// Whether [`this_test`] has started this process.

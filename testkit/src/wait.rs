@@ -3,15 +3,15 @@
 use std::fmt::Display;
 use std::time::{Duration, Instant};
 
-/// The default time limit: far more than a busy machine needs, so that reaching it means a fault.
+/// The default time limit in the quick suite: far more than a busy machine needs, so that reaching it means a fault.
 pub const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Waits up to [`PATIENCE`] until `condition` holds.
+/// Waits until `condition` holds.
 pub async fn until(what: &str, condition: impl AsyncFnMut() -> bool) {
     Deadline::default().until(what, condition).await;
 }
 
-/// Blocks up to [`PATIENCE`] until `poll` returns a value.
+/// Blocks until `poll` returns a value.
 #[track_caller]
 pub fn eventually<T>(what: &str, poll: impl FnMut() -> Option<T>) -> T {
     Deadline::default().eventually(what, poll)
@@ -26,7 +26,8 @@ pub struct Deadline {
 
 impl Default for Deadline {
     fn default() -> Self {
-        Self::after(PATIENCE)
+        // Tests of the full suite wait out long timers, beside a cluster under heavy load.
+        Self::after(if crate::is_full_suite() { 4 * PATIENCE } else { PATIENCE })
     }
 }
 
