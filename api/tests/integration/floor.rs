@@ -3,7 +3,7 @@
 use crate::support;
 use crate::support::keystores::{KEYSTORES, enabled, history, import_of, post_keys};
 use crate::support::messages::{EPOCH, attestation, block, mainnet};
-use crate::support::openapi::Document;
+use crate::support::openapi;
 use crate::support::{Node, post, sign_path};
 use consigner_api::audit::Actor;
 use consigner_api::wire::{BackfillReport, ExporterStatus};
@@ -75,7 +75,6 @@ async fn signs_from_the_next_epoch_on(node: &Node, key: &SecretKey) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the test vectors"]
 async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_comes() {
     let floor = floor(Some(clock(60)), None);
     let (node, router) = with(floor.clone()).await;
@@ -85,8 +84,7 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
     let answer = post_keys(KEYSTORES, &import_of(&keys[..1], None)).through(&router).await;
     let told = json!({"data": [{"status": "imported", "message": format!("without a history: {said}")}]});
     assert_eq!(answer.json(), told);
-    let document = Document::of_vectors("openapi/keymanager/apis/local_keystores.yaml");
-    document.check("post", &answer);
+    openapi::check("local_keystores.yaml", "post", &answer);
     signs_from_the_next_epoch_on(&node, &keys[0]).await;
 
     let line = &import(&router, &keys[1..2], None).await[0];
@@ -188,4 +186,10 @@ async fn what_the_archive_knows_counts_too_and_nothing_depends_on_it() {
         assert!(!signs(&node, &one[0], block(EPOCH * 32 + 31, 9)).await);
         assert!(signs(&node, &one[0], attestation(first - 1, first, 9)).await);
     }
+}
+
+#[test]
+#[ignore = "needs the test vectors"]
+fn the_answers_conform_to_the_specification() {
+    openapi::with_specification(&[a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_comes]);
 }

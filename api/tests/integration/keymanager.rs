@@ -5,7 +5,7 @@ use crate::support::keystores::{
     KEYSTORES, REMOTE_KEYS, delete_keys, history, import_of, keystore, post_keys, statuses,
 };
 use crate::support::messages::{EPOCH, attestation, block, mainnet, randao};
-use crate::support::openapi::Document;
+use crate::support::openapi;
 use crate::support::{Answer, Node, Site, ask, get, post, sign_path};
 use consigner_api::{Deletions, ImportCandidate, import_keys};
 use consigner_keys::SecretKey;
@@ -34,8 +34,7 @@ fn keys(secrets: &[SecretKey]) -> Vec<PublicKey> {
 
 /// Compares an answer with the specification.
 fn conforms(method: &str, answer: &Answer) {
-    let document = Document::of_vectors("openapi/keymanager/apis/local_keystores.yaml");
-    document.check(method, answer);
+    openapi::check("local_keystores.yaml", method, answer);
 }
 
 async fn import(router: &axum::Router, body: &Value) -> Answer {
@@ -76,7 +75,6 @@ async fn a_key_and_its_history_are_one_log_entry() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the test vectors"]
 async fn a_keystore_comes_with_its_history_and_leaves_with_it() {
     let (node, root) = empty().await;
     let manager = node.manager();
@@ -137,7 +135,6 @@ async fn a_keystore_comes_with_its_history_and_leaves_with_it() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the test vectors"]
 async fn each_keystore_stands_for_itself_and_in_its_place() {
     let (node, _) = empty().await;
     let manager = node.manager();
@@ -167,7 +164,6 @@ async fn each_keystore_stands_for_itself_and_in_its_place() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the test vectors"]
 async fn a_duplicate_still_brings_its_history_and_a_stranger_in_the_file_does_not() {
     let (node, root) = empty().await;
     let manager = node.manager();
@@ -184,7 +180,6 @@ async fn a_duplicate_still_brings_its_history_and_a_stranger_in_the_file_does_no
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the test vectors"]
 async fn a_malformed_call_changes_nothing() {
     let (node, root) = empty().await;
     let manager = node.manager();
@@ -228,12 +223,10 @@ async fn a_malformed_call_changes_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the test vectors"]
 async fn a_signer_that_has_no_remote_keys_says_so_per_item() {
     let (node, _) = empty().await;
     let manager = node.manager();
-    let document = Document::of_vectors("openapi/keymanager/apis/remote_keystores.yaml");
-    let conforms = |method: &str, answer: &Answer| document.check(method, answer);
+    let conforms = |method: &str, answer: &Answer| openapi::check("remote_keystores.yaml", method, answer);
     let names = keys(&secrets(2));
     let list = get(REMOTE_KEYS).by("admin").through(&manager).await;
     assert_eq!((list.status, list.json()), (200, json!({"data": []})));
@@ -270,7 +263,6 @@ async fn a_node_without_a_cluster_lists_nothing_rather_than_none() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the test vectors"]
 async fn a_call_that_broke_off_is_repeated_and_goes_on_where_it_was() {
     let (node, _) = empty().await;
     let manager = node.manager();
@@ -308,7 +300,6 @@ async fn three() -> (Vec<Node>, Root) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-#[ignore = "needs the test vectors"]
 async fn what_one_node_acknowledged_holds_on_all() {
     let (nodes, root) = three().await;
     let managers: Vec<axum::Router> = nodes.iter().map(Node::manager).collect();
@@ -342,7 +333,6 @@ async fn what_one_node_acknowledged_holds_on_all() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
-#[ignore = "needs the test vectors"]
 async fn a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_quorum() {
     let (mut nodes, root) = three().await;
     let (both, names) = (secrets(2), keys(&secrets(2)));
@@ -363,7 +353,6 @@ async fn a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the test vectors"]
 async fn a_password_of_any_length_costs_no_memory() {
     let (node, _) = empty().await;
     let (longest, longer) = ("x".repeat(4096), "x".repeat(4097));
@@ -375,7 +364,6 @@ async fn a_password_of_any_length_costs_no_memory() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs the test vectors"]
 async fn an_import_says_what_this_node_could_not_open() {
     let (node, _) = empty().await;
     let secrets = secrets(2);
@@ -385,4 +373,21 @@ async fn an_import_says_what_this_node_could_not_open() {
     let message = told["data"][0]["message"].as_str().expect("why it is not open");
     assert!(message.contains("this node has not opened it") && message.contains("altered"), "{message}");
     assert_eq!(told["data"][1], json!({"status": "imported"}));
+}
+
+#[test]
+#[ignore = "needs the test vectors"]
+fn the_answers_conform_to_the_specification() {
+    openapi::with_specification(&[
+        a_keystore_comes_with_its_history_and_leaves_with_it,
+        each_keystore_stands_for_itself_and_in_its_place,
+        a_duplicate_still_brings_its_history_and_a_stranger_in_the_file_does_not,
+        a_malformed_call_changes_nothing,
+        a_signer_that_has_no_remote_keys_says_so_per_item,
+        a_call_that_broke_off_is_repeated_and_goes_on_where_it_was,
+        what_one_node_acknowledged_holds_on_all,
+        a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_quorum,
+        a_password_of_any_length_costs_no_memory,
+        an_import_says_what_this_node_could_not_open,
+    ]);
 }

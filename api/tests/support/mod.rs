@@ -1,5 +1,5 @@
 //! Support for tests over a real cluster: nodes, their certificates, and requests to them.
-#![allow(dead_code, clippy::print_stderr, reason = "each test file uses its part; a skipped test says so")]
+#![allow(dead_code, reason = "each test file uses its part")]
 
 pub mod keystores;
 pub mod messages;

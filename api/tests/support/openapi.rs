@@ -4,25 +4,38 @@
 use consigner_testkit::need;
 use serde_json::Value;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+static IS_ENABLED: AtomicBool = AtomicBool::new(false);
+
+/// Runs tests of the quick suite again, this time with their [`check`]s, which need the specification.
+pub fn with_specification(tests: &[fn()]) {
+    need::vectors("openapi/keymanager");
+    IS_ENABLED.store(true, Ordering::Relaxed);
+    tests.iter().for_each(|test| test());
+}
+
+/// Under [`with_specification`], compares an answer with a file of the specification.
+pub fn check(file: &str, method: &str, answer: &super::Answer) {
+    if IS_ENABLED.load(Ordering::Relaxed) {
+        Document::read(&need::vectors("openapi/keymanager/apis").join(file)).check(method, answer);
+    }
+}
 
 /// One document of the specification and what it refers to.
-pub struct Document {
+struct Document {
     path: PathBuf,
     root: Value,
 }
 
 impl Document {
-    pub fn of_vectors(relative: &str) -> Self {
-        Self::read(&need::vectors(relative))
-    }
-
     fn read(path: &Path) -> Self {
         let text = std::fs::read_to_string(path).unwrap_or_else(|why| panic!("{}: {why}", path.display()));
         Self { path: path.to_owned(), root: serde_saphyr::from_str(&text).unwrap() }
     }
 
     /// Checks an answer of an operation: the status must be documented, and the body fit.
-    pub fn check(&self, method: &str, answer: &super::Answer) {
+    fn check(&self, method: &str, answer: &super::Answer) {
         let responses = &self.root[method]["responses"];
         let response = &responses[answer.status.to_string()];
         assert!(!response.is_null(), "{method}: status {} is not documented: {}", answer.status, answer.body);
