@@ -427,6 +427,17 @@ fn a_running_node_is_neither_read_nor_overwritten() {
 /// A killed restore must not leave a directory that looks fresh, where a cluster could start without the histories.
 #[test]
 fn a_killed_restore_leaves_nothing_that_starts() {
+    interrupt_and_repeat(None);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn root_restores_for_the_owner_of_the_directory() {
+    need::root();
+    interrupt_and_repeat(Some(4_242));
+}
+
+fn interrupt_and_repeat(node_user: Option<u32>) {
     let dir = tempfile::tempdir().unwrap();
     let base_port = reserve_nodes(1).to_string();
     let mut dev = common::start_dev(dir.path(), &["--nodes", "1", "--base-port", &base_port]);
@@ -463,11 +474,8 @@ fn a_killed_restore_leaves_nothing_that_starts() {
     refuses(&["run", "--config", &config], reason);
     refuses(&restore, reason);
     std::fs::remove_dir_all(&data).unwrap();
-    // As root, for a node that has a user of its own.
     std::fs::create_dir(&data).unwrap();
-    if rustix::process::geteuid().is_root() {
-        std::os::unix::fs::chown(&data, Some(4_242), Some(4_242)).unwrap();
-    }
+    std::os::unix::fs::chown(&data, node_user, node_user).unwrap();
     let (code, printed, stderr) = output(&restore);
     assert_eq!(code, 0, "{stderr}");
     let owner = |name: &str| std::os::unix::fs::MetadataExt::uid(&data.join(name).metadata().unwrap());
