@@ -2,7 +2,9 @@
 //! fails, no node applies rules that another member does not know, and no signatures conflict.
 
 use crate::common::harness::{ATTACKED, Harness, PERFORMING, first_epoch, goes_on, key, longest};
+use crate::common::keyholder;
 use consigner_chaos::binary;
+use consigner_chaos::fleet::NodeConfig;
 use consigner_chaos::invariants::l1::RESUME_MAX;
 use consigner_chaos::invariants::life::{Era, judge_life};
 use consigner_chaos::oracle::Content;
@@ -83,14 +85,16 @@ async fn the_last_release_and_this_version_sign_together_whichever_leads() {
     let mut harness = Harness::idle(3, &MEMBERS, "").await;
     let current = harness.fleet.binary().to_owned();
     harness.fleet.upgrade(&previous);
-    harness.form(&MEMBERS.map(|id| harness.node_config(id))).await;
+    // The files of a keyholder must open too.
+    let configs = [keyholder::config(&harness, 1, "child"), harness.node_config(2), harness.node_config(3)];
+    harness.form(&configs).await;
     let load = harness.duties(first_epoch(&harness.chain));
 
     let epoch = first_epoch(&harness.chain);
     let mut signed = Vec::new();
     harness.fleet.upgrade(&current);
-    for upgraded in MEMBERS {
-        roll(&mut harness, &load, upgraded).await;
+    for upgraded in &configs {
+        roll_with(&mut harness, &load, upgraded).await;
 
         // Node 1 is upgraded first and node 3 last, so each version leads each mixture.
         for leader in [1, 3] {
@@ -121,9 +125,14 @@ async fn make_leader(harness: &Harness, id: u64) {
 
 /// SIGTERM, then a start from the fleet's binary; clients know that the node is being rolled only by its `/ready`.
 async fn roll(harness: &mut Harness, load: &Duties, id: u64) {
-    harness.stop(id).await;
+    let config = harness.node_config(id);
+    roll_with(harness, load, &config).await;
+}
+
+async fn roll_with(harness: &mut Harness, load: &Duties, config: &NodeConfig) {
+    harness.stop(config.node).await;
     goes_on(load).await;
-    harness.start(id);
+    harness.start_at(config);
     harness.until_ready(&MEMBERS).await;
     goes_on(load).await;
 }
