@@ -1,4 +1,4 @@
-//! The seed of every randomized test. It is fixed, so a commit that passed once passes again; the scheduled run chooses
+//! The seed of property and chaos tests. It is fixed, so a commit that passed once passes again; the scheduled run chooses
 //! another each time.
 
 use proptest::test_runner::{Config, RngSeed};

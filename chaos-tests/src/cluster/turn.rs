@@ -10,7 +10,7 @@ const TURN_DEADLINE: Duration = Duration::from_secs(3600);
 /// How often the lock is tried.
 const TURN_POLL: Duration = Duration::from_millis(200);
 
-/// The exclusive right to run a cluster on this machine, released on drop or when the process dies.
+/// The lock that keeps other runs waiting, released on drop or when the process dies.
 #[derive(Debug)]
 pub struct Turn {
     _held: File,

@@ -140,7 +140,7 @@ async fn until_ready_is(node: &ClusterClient, good: impl Fn(&Result<(), String>)
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs OpenBao"]
+#[ignore = "needs moto and OpenBao"]
 async fn keys_move_between_all_sealers_while_they_sign_and_a_sealer_may_be_away() {
     let bao_program = need::bao();
     let work = tempfile::tempdir().unwrap();

@@ -37,7 +37,7 @@ fn hosts_of_every_form_get_files_that_pass_the_checks() {
 }
 
 #[test]
-#[ignore = "needs bash"]
+#[ignore = "needs bash and openssl"]
 fn secrets_are_private_and_each_ca_signs_one_group() {
     let site = Site::new();
     site.ends(0, &format!("{INIT} --host 10.0.0.1,10.0.0.2,10.0.0.3"));

@@ -12,7 +12,7 @@ use consigner_testkit::postgres::{OWNER, PASSWORD, Postgres, READER, WRITER};
 const AT_ONCE: usize = 24;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-#[ignore = "needs the test vectors"]
+#[ignore = "needs Postgres and the test vectors"]
 async fn what_postgres_holds_leads_to_the_same_verdicts_elsewhere() {
     let vectors = vectors::load();
     let dir = tempfile::tempdir().unwrap();

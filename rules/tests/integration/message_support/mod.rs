@@ -1,4 +1,4 @@
-//! Shared support for the message tests: locating vectors and parsing JSON values.
+//! Shared support for the message tests: reading vectors and parsing JSON values.
 #![allow(dead_code, reason = "each test file uses its part")]
 
 use consigner_rules::{Network, ParseError, PublicKey, SignRequest};
