@@ -34,7 +34,7 @@ const DAMAGED_HEADER_BITS: u32 = 64;
 
 /// Classifies `tail`, which is sector-aligned and does not start with a valid frame.
 pub(crate) fn classify(tail: &[u8], expected: Expected) -> Tail {
-    let Some(last_used) = tail.iter().rposition(|byte| *byte != 0) else { return Tail::Clean };
+    let Some(last_used) = last_nonzero(tail) else { return Tail::Clean };
     let used = last_used + 1;
     if let Some((offset, sequence)) = later_frame(tail, expected) {
         return Tail::Corrupt(format!(
@@ -100,4 +100,32 @@ fn has_trailer(tail: &[u8], expected: Expected) -> bool {
     tail.chunks_exact(SECTOR)
         .filter_map(|sector| sector.get(SECTOR - FRAME_TRAILER..))
         .any(|end| frame::is_trailer(end, expected))
+}
+
+/// The tail is mostly megabytes of preallocated zeros, so it is compared a page at a time.
+fn last_nonzero(bytes: &[u8]) -> Option<usize> {
+    static ZEROS: [u8; 4096] = [0; 4096];
+
+    let mut used = bytes;
+    while let Some(shorter) = used.strip_suffix(&ZEROS) {
+        used = shorter;
+    }
+    used.iter().rposition(|byte| *byte != 0)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::last_nonzero;
+
+    #[test]
+    fn a_single_byte_is_found_wherever_it_lies() {
+        let mut bytes = vec![0; 2 * 4096 + 7];
+        assert_eq!(last_nonzero(&bytes), None);
+
+        for position in 0..bytes.len() {
+            bytes[position] = 1;
+            assert_eq!(last_nonzero(&bytes), Some(position));
+            bytes[position] = 0;
+        }
+    }
 }
