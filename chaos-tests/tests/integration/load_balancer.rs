@@ -7,8 +7,7 @@
 use crate::common::balancer;
 use crate::common::balancer::{Balancer, HAPROXY, HAPROXY_LEADER, NGINX, Shipped};
 use crate::common::world;
-use crate::common::world::{NODES, World, key};
-use consigner_chaos::host_load::HostLoad;
+use crate::common::world::{LONG_LEASE, NODES, World, key};
 use consigner_chaos::oracle::history::Clock;
 use consigner_chaos::oracle::recorder::Address;
 use consigner_chaos::oracle::{Exchange, History, RequestRecorder};
@@ -19,7 +18,7 @@ use consigner_testkit::wait::until;
 use rustix::process::Signal;
 use std::ops::Range;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 /// Clients of each balancer, each with a key of its own and one request under way at most.
 const CLIENTS: u64 = 4;
@@ -27,18 +26,13 @@ const CLIENTS: u64 = 4;
 /// Signatures through each balancer between two steps.
 const SIGNED_MIN: usize = 30;
 
-/// Attempts per fault on a starved machine.
-const TRIES: usize = 4;
-
-/// A balancer's shortest timeout is 500 ms; nodes starved for half of that may miss it.
-const STARVED: Duration = Duration::from_millis(250);
-
 /// The id under which a balancer is addressed; lower ids are the nodes, which redirects point to.
 const BALANCER: u64 = 10;
 
 fn overlay(mode: &str) -> String {
     format!(
-        "api: {{tls: API_TLS, balancers: [{}], follower-requests: {mode}, drain-delay: 3s}}\npeer: {{tls: PEER_TLS}}\n",
+        "api: {{tls: API_TLS, balancers: [{}], follower-requests: {mode}, drain-delay: 3s}}\n\
+         peer: {{tls: PEER_TLS}}\n{LONG_LEASE}",
         balancer::HAPROXY_SOURCE
     )
 }
@@ -117,28 +111,11 @@ fn keys(numbers: Range<u64>) -> Vec<PublicKey> {
     numbers.map(key).collect()
 }
 
-/// Stops and restarts one node while all clients keep signing. On a starved machine health checks time out and nodes
-/// suspect a healthy leader; if that is seen, the fault is repeated.
+/// Stops and restarts one node while all clients keep signing, and checks how many requests each balancer lost.
 async fn strike(world: &World, lines: &[Line], node: u64, signal: Signal) {
-    for tries in 1.. {
-        let (host_load, term) = (HostLoad::observe(), world.term().await);
-        let broken = struck(world, lines, node, signal).await;
-        // A leader that ends has a successor; more elections have other reasons.
-        let elections = world.term().await.saturating_sub(term);
-        let is_disturbed = elections > 1 || host_load.worst() > STARVED;
-        if broken.is_empty() {
-            return;
-        }
-        let seen = format!("{elections} elections, starved for {:?}", host_load.worst());
-        assert!(is_disturbed && tries < TRIES, "{seen}:\n{}\n{}", broken.join("\n"), world.cluster.log_tails());
-        println!("again, {seen}: {}", broken.join("\n"));
-    }
-}
-
-/// The balancers that lost more requests than allowed.
-async fn struck(world: &World, lines: &[Line], node: u64, signal: Signal) -> Vec<String> {
     until_signed_everywhere(lines).await;
     let before: Vec<usize> = lines.iter().map(|line| line.failed().len()).collect();
+
     let (pid, begun) = (world.cluster.pid(node).unwrap(), Instant::now());
     world.cluster.signal(pid, signal).unwrap();
     until("the node is started again", async || world.cluster.pid(node).unwrap() != pid).await;
@@ -146,16 +123,13 @@ async fn struck(world: &World, lines: &[Line], node: u64, signal: Signal) -> Vec
     let ready = async || admin.call(world.api(node), &Call::get("/ready")).await.status() == Some(200);
     until("the node is ready again", ready).await;
     until_signed_everywhere(lines).await;
-    let mut broken = Vec::new();
+
     for (line, before) in lines.iter().zip(before) {
         let (failed, name) = (line.failed().split_off(before), line.shipped.name);
         println!("{name}: node {node} {signal:?}: {} failed, back after {:?}", failed.len(), begun.elapsed());
         let allowed = if signal == Signal::TERM { line.shipped.lost_by_a_stop } else { in_flight() };
-        if failed.len() > allowed {
-            broken.push(format!("{name}, node {node}, {signal:?}: {failed:#?}"));
-        }
+        assert!(failed.len() <= allowed, "{name}, node {node}, {signal:?}: {failed:#?}\n{}", world.cluster.log_tails());
     }
-    broken
 }
 
 /// A killed node loses its requests in flight: at most one per client.

@@ -1,6 +1,6 @@
 //! Third-party clients against all listeners: curl, openssl, Java's `HttpClient`, Node's `fetch`.
 
-use crate::common::world::{NODES, World, key};
+use crate::common::world::{LONG_LEASE, NODES, World, key};
 use consigner_chaos::oracle::{Content, Message};
 use consigner_chaos::perimeter::{Authority, Identity, Subject, Tool, credentials};
 use consigner_keys::bls;
@@ -17,9 +17,6 @@ const OVERLAY: &str = "api: {tls: API_TLS, clients: [dev-client, vc-1]}\npeer: {
 
 /// A password used only by this test.
 const PASSWORD: &str = "a password";
-
-/// Attempts to find a follower that is still one when it is asked.
-const REDIRECT_TRIES: u32 = 5;
 
 /// A whole request; the empty line ends it, and the connection ends with the answer.
 const REQUEST: &str = "GET /api/v1/eth2/publicKeys HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n";
@@ -52,7 +49,7 @@ struct Scene {
 
 impl Scene {
     async fn start() -> Self {
-        let world = World::start(OVERLAY, 2).await;
+        let world = World::start(&format!("{OVERLAY}{LONG_LEASE}"), 2).await;
         let revoked = world.identity("revoked", &Subject::client(LISTED));
         let list = world.credentials.clients.revoked(&[revoked.leaf.serial]);
         world.lay(&[("certs/clients.crl".to_owned(), list)]);
@@ -120,17 +117,13 @@ impl Scene {
         let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/outside/fetch.mjs");
         let files = &self.good.files;
         let files = [text(&files.cert), text(&files.key), text(&files.ca)];
-        for tries in 1.. {
-            let (vote, url) = (self.vote(), self.sign_url(self.follower().await));
-            let body = self.body(&vote);
-            let arguments = [text(&program), &url, files[0], files[1], files[2], text(&body)];
-            let said = node.run(&arguments, "").await.unwrap();
-            if said.text.starts_with("redirected\n200\n") {
-                return holds_a_signature(&vote, &said.text);
-            }
-            // Leadership may move to the node between the two questions.
-            assert!(tries < REDIRECT_TRIES, "{}", said.text);
-        }
+        let (vote, url) = (self.vote(), self.sign_url(self.follower().await));
+        let body = self.body(&vote);
+
+        let arguments = [text(&program), &url, files[0], files[1], files[2], text(&body)];
+        let output = node.run(&arguments, "").await.unwrap();
+        assert!(output.text.starts_with("redirected\n200\n"), "{}", output.text);
+        holds_a_signature(&vote, &output.text);
     }
 
     async fn curl(&self, curl: &Tool) {

@@ -4,7 +4,6 @@ use consigner_chaos::binary;
 use consigner_chaos::cli::{Cli, CommandOutput};
 use consigner_chaos::cluster::{Cluster, Setup};
 use consigner_chaos::oracle::history::Clock;
-use consigner_chaos::oracle::observation::statuses;
 use consigner_chaos::oracle::{History, RequestRecorder};
 use consigner_chaos::perimeter::caller::CALL_DEADLINE;
 use consigner_chaos::perimeter::credentials::{self, API_TLS, PEER_TLS};
@@ -27,6 +26,10 @@ pub const POLL: Duration = Duration::from_millis(50);
 
 /// All nodes.
 pub const NODES: [u64; 3] = [1, 2, 3];
+
+/// For tests that allow no elections but those that they cause. With the default lease, nodes on a busy machine may
+/// suspect a leader that merely was not scheduled.
+pub const LONG_LEASE: &str = "raft: {lease: 3s}\n";
 
 /// A running cluster.
 pub struct World {
@@ -130,22 +133,6 @@ impl World {
                 }
             }
             assert!(begun.elapsed() < DEADLINE, "nobody leads\n{}", self.cluster.log_tails());
-            tokio::time::sleep(POLL).await;
-        }
-    }
-
-    /// The highest term that any node reports.
-    pub async fn term(&self) -> u64 {
-        let (admin, begun) = (self.admin(), Instant::now());
-        loop {
-            for node in NODES {
-                let told = admin.call(self.api(node), &Call::get("/admin/v1/cluster/status")).await;
-                let states = statuses(told.text().as_bytes(), Duration::ZERO).unwrap_or_default();
-                if let Some(term) = states.iter().map(|state| state.term).max() {
-                    return term;
-                }
-            }
-            assert!(begun.elapsed() < DEADLINE, "no node tells its term\n{}", self.cluster.log_tails());
             tokio::time::sleep(POLL).await;
         }
     }
