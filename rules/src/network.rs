@@ -3,6 +3,7 @@
 //! An unknown genesis validators root or genesis time is `None`, never guessed.
 
 mod builtin;
+mod clock;
 mod config;
 mod fork;
 mod numbers;
@@ -12,6 +13,7 @@ mod spec;
 mod tests;
 
 use crate::primitives::{Epoch, Root, Slot};
+use clock::SlotClock;
 pub use config::NetworkError;
 pub use fork::{Fork, ForkEntry, Version};
 pub use preset::Preset;
@@ -96,12 +98,6 @@ impl Network {
         self.slot_duration_ms
     }
 
-    /// Length of a slot in whole seconds.
-    #[must_use]
-    pub const fn seconds_per_slot(&self) -> u64 {
-        self.slot_duration_ms / 1000
-    }
-
     /// Slots of an epoch.
     #[must_use]
     pub const fn slots_per_epoch(&self) -> u64 {
@@ -114,18 +110,26 @@ impl Network {
         slot / self.preset.slots_per_epoch
     }
 
+    /// The slot at a time in milliseconds since the Unix epoch; 0 before genesis, `None` without a genesis time.
+    #[must_use]
+    pub fn slot_at_time(&self, unix_ms: u64) -> Option<Slot> {
+        Some(self.clock()?.slot_at(unix_ms))
+    }
+
     /// The epoch at a time in milliseconds since the Unix epoch; 0 before genesis, `None` without a genesis time.
     #[must_use]
     pub fn epoch_at_time(&self, unix_ms: u64) -> Option<Epoch> {
-        let since_ms = unix_ms.saturating_sub(self.genesis_time()?.saturating_mul(1000));
-        Some(self.epoch_at_slot(since_ms.checked_div(self.slot_duration_ms())?))
+        Some(self.clock()?.epoch_at(unix_ms))
     }
 
     /// When an epoch begins, in milliseconds since the Unix epoch; at most `u64::MAX`, `None` without a genesis time.
     #[must_use]
     pub fn epoch_start_ms(&self, epoch: Epoch) -> Option<u64> {
-        let since_ms = epoch.saturating_mul(self.epoch_duration_ms());
-        Some(self.genesis_time()?.saturating_mul(1000).saturating_add(since_ms))
+        Some(self.clock()?.epoch_start_ms(epoch))
+    }
+
+    fn clock(&self) -> Option<SlotClock> {
+        SlotClock::new(self.genesis_time?, self.slot_duration_ms, self.slots_per_epoch())
     }
 
     /// Length of an epoch in milliseconds.

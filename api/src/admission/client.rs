@@ -11,7 +11,7 @@ use crate::limits::RateLimit;
 use axum::extract::FromRequestParts;
 use consigner_base::time::now_ms;
 use consigner_rules::policy::{Operation, Rate};
-use consigner_rules::{Network, SignRequest, Slot, State};
+use consigner_rules::{SignRequest, Slot, State};
 use http::request::Parts;
 use std::sync::Arc;
 
@@ -58,32 +58,7 @@ impl FromRequestParts<Arc<ListenerState>> for Client {
     async fn from_request_parts(parts: &mut Parts, shared: &Arc<ListenerState>) -> Result<Self, ApiError> {
         let caller = admit(parts, shared, audit::Operation::Access).await?;
         shared.app.recent_callers.note(Purpose::Duties, &caller);
-        let slot = slot_at(&shared.app.network, now_ms());
+        let slot = shared.app.network.slot_at_time(now_ms());
         Ok(Self { shared: Arc::clone(shared), name: caller.name(), caller, slot })
-    }
-}
-
-/// `None` if the network does not say when its chain began.
-fn slot_at(network: &Network, unix_ms: u64) -> Option<Slot> {
-    let genesis_ms = network.genesis_time()?.saturating_mul(1000);
-    Some(unix_ms.saturating_sub(genesis_ms) / network.slot_duration_ms().max(1))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_clock_says_which_slot_it_is() {
-        let network = Network::by_name("mainnet").unwrap();
-        let genesis = network.genesis_time().unwrap();
-        let at = |seconds: u64| slot_at(&network, seconds * 1000);
-        for (seconds, slot) in [(0, 0), (genesis - 1, 0), (genesis, 0), (genesis + 11, 0), (genesis + 12, 1)] {
-            assert_eq!(at(seconds), Some(slot), "{seconds}");
-        }
-        assert_eq!(at(genesis + 12 * 1_000_000), Some(1_000_000));
-        let unknown =
-            Network::from_yaml("PRESET_BASE: minimal\nGENESIS_FORK_VERSION: 0x00000001\nSECONDS_PER_SLOT: 6\n", "x");
-        assert_eq!(slot_at(&unknown.unwrap(), genesis * 1000), None);
     }
 }

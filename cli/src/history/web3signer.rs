@@ -155,9 +155,8 @@ fn epochs_behind(found: &SignerRecords, now_s: u64) -> Option<u64> {
     let root = found.genesis_validators_root?;
     let mut networks = Network::NAMES.iter().filter_map(|name| Network::by_name(name));
     let network = networks.find(|network| network.genesis_validators_root() == Some(root))?;
-    let slots = now_s.checked_sub(network.genesis_time()?)? * 1000 / network.slot_duration_ms();
     let votes = found.validators.iter().filter_map(|validator| validator.history.as_ref()?.attestation);
-    let current = network.epoch_at_slot(slots);
+    let current = network.epoch_at_time(now_s.saturating_mul(1000))?;
     // One vote in the future must not hide how old all others are.
     let newest = votes.map(|votes| votes.max_target_epoch).filter(|target| *target <= current + 1).max()?;
     Some(current.saturating_sub(newest))

@@ -183,9 +183,9 @@ pub fn check_ahead<'h>(
     now_ms: u64,
     histories: impl IntoIterator<Item = &'h HistoryImport>,
 ) -> Result<(), FarAhead> {
-    let since_ms = now_ms.saturating_sub(begun_s.saturating_mul(1000));
-    let slot = since_ms.checked_div(network.slot_duration_ms()).unwrap_or_default();
-    let latest = network.epoch_at_slot(slot).saturating_add(AHEAD_MAX);
+    let current = network.clone().with_genesis_time(begun_s).epoch_at_time(now_ms).unwrap_or_default();
+    let latest = current.saturating_add(AHEAD_MAX);
+
     for history in histories {
         if let Some(epoch) = newest_epoch(network, history).filter(|epoch| *epoch > latest) {
             return Err(FarAhead {

@@ -1,5 +1,6 @@
 //! The network parameters that all members of a cluster must agree on, and their comparison.
 
+use super::clock::SlotClock;
 use super::{Fork, Network};
 use crate::primitives::{ClusterIdentity, Epoch};
 use serde::{Deserialize, Serialize};
@@ -123,8 +124,8 @@ impl NetworkSpec {
 
     fn epoch_at(&self, now_ms: u64) -> Option<Epoch> {
         let number = |key| self.values.get(key)?.parse::<u64>().ok();
-        let since_ms = now_ms.saturating_sub(number(GENESIS_TIME)?.saturating_mul(1000));
-        since_ms.checked_div(number(SLOT_DURATION)?)?.checked_div(number(SLOTS_PER_EPOCH)?)
+        let clock = SlotClock::new(number(GENESIS_TIME)?, number(SLOT_DURATION)?, number(SLOTS_PER_EPOCH)?)?;
+        Some(clock.epoch_at(now_ms))
     }
 }
 

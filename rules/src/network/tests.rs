@@ -62,12 +62,37 @@ fn mainnet_by_its_well_known_numbers() {
     assert_eq!(mainnet.fork_at_epoch(411_391), Fork::Electra);
     assert_eq!(mainnet.fork_at_slot(411_392 * 32), Fork::Fulu);
     assert_eq!(mainnet.fork_at_epoch(u64::MAX), Fork::Fulu);
-    assert_eq!(mainnet.seconds_per_slot(), 12);
+    assert_eq!(mainnet.slot_duration_ms(), 12_000);
     assert_eq!(mainnet.slots_per_epoch(), 32);
     assert_eq!(mainnet.genesis_time(), Some(1_606_824_023));
     assert_eq!(mainnet.unscheduled_fork(Version([7, 0, 0, 0])), Some(Fork::Gloas));
     assert_eq!(mainnet.unscheduled_fork(Version([6, 0, 0, 0])), None);
     assert_eq!(Network::by_name("gnosis").unwrap().slots_per_epoch(), 16);
+}
+
+#[test]
+fn the_clock_says_which_slot_it_is() {
+    let network = Network::by_name("mainnet").unwrap();
+    let genesis_ms = network.genesis_time().unwrap() * 1000;
+
+    for (unix_ms, slot, epoch) in [
+        (0, 0, 0),
+        (genesis_ms - 1, 0, 0),
+        (genesis_ms, 0, 0),
+        (genesis_ms + 11_999, 0, 0),
+        (genesis_ms + 12_000, 1, 0),
+        (genesis_ms + 383_999, 31, 0),
+        (genesis_ms + 384_000, 32, 1),
+        (genesis_ms + 12_000_000_000, 1_000_000, 31_250),
+    ] {
+        assert_eq!(network.slot_at_time(unix_ms), Some(slot), "{unix_ms}");
+        assert_eq!(network.epoch_at_time(unix_ms), Some(epoch), "{unix_ms}");
+    }
+    assert_eq!(network.epoch_start_ms(1), Some(genesis_ms + 384_000));
+    assert_eq!(network.epoch_start_ms(FAR_FUTURE_EPOCH), Some(u64::MAX));
+
+    let without_genesis = Network::from_yaml(MINIMAL, "x").unwrap();
+    assert_eq!(without_genesis.slot_at_time(genesis_ms), None);
 }
 
 #[test]

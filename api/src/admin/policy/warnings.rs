@@ -145,7 +145,7 @@ fn unreached_keys(state: &Agreed, policy: &Policy) -> Option<String> {
 
 /// Clients whose rate is below what their keys ask for in the long run.
 fn low_rates(network: &Network, state: &Agreed, policy: &Policy) -> Vec<String> {
-    let epoch_seconds = (network.slots_per_epoch() * network.seconds_per_slot()).max(1);
+    let epoch_seconds = (network.epoch_duration_ms() / 1000).max(1);
     let held = state.keys().count();
     let too_low = policy.clients.iter().filter_map(|PolicyClient { name, roles, rate, .. }| {
         let per_second = u64::from(rate.as_ref()?.per_second);
