@@ -47,7 +47,7 @@ impl Network {
     /// Reads a configuration file in the format of the consensus specification (`configs/mainnet.yaml`), or a beacon
     /// node's response to `/eth/v1/config/spec`. Unknown keys are ignored and omitted forks are unscheduled.
     /// `PRESET_BASE` selects the preset (mainnet, minimal, gnosis), and preset values in the file override it. The name
-    /// is `CONFIG_NAME`, else `name`.
+    /// is `CONFIG_NAME`, else `name`. A file that schedules an unknown fork or another slot length is refused.
     ///
     /// The genesis validators root is not part of the format: see [`Self::with_genesis_validators_root`].
     pub fn from_yaml(text: &str, name: &str) -> Result<Self, NetworkError> {

@@ -9,6 +9,13 @@ use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error as _, Ignored
 use std::collections::BTreeMap;
 use std::fmt;
 
+/// The keys that give the length of a slot, each with its unit in milliseconds. With the name of a fork appended, they
+/// give the length from that fork on.
+const SLOT_LENGTHS: [(&str, u64); 2] = [("SLOT_DURATION_MS", 1), ("SECONDS_PER_SLOT", 1000)];
+
+/// A list of slot lengths by epoch (EIP-8198).
+const SLOT_SCHEDULE: &str = "SLOT_DURATION_SCHEDULE";
+
 /// An invalid network configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum NetworkError {
@@ -18,11 +25,34 @@ pub enum NetworkError {
     /// A key is missing or invalid.
     #[error("{0}")]
     Invalid(String),
+    /// The signatures of an unknown fork cannot be computed, and it may change the chain's clock.
+    #[error(
+        "{fork}_FORK_EPOCH schedules the fork {fork} for epoch {epoch}, which this version of Consigner does not know; \
+         upgrade Consigner. If that epoch is still ahead, you can remove the key and upgrade before it begins"
+    )]
+    UnknownFork {
+        /// The fork's name in the file.
+        fork: String,
+        /// Its first epoch.
+        epoch: Epoch,
+    },
+    /// With a wrong slot length, floors would not cover what was signed.
+    #[error(
+        "{key} changes the slot length at epoch {epoch}, which this version of Consigner cannot follow; upgrade \
+         Consigner. If that epoch is still ahead, you can remove the key and upgrade before it begins: after it, a \
+         restore or an import could sign twice"
+    )]
+    SlotLengthChanges {
+        /// The key that has the new length.
+        key: String,
+        /// The first epoch with that length.
+        epoch: Epoch,
+    },
 }
 
 pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
     let mut keys: Keys = parse(text).map_err(|error| NetworkError::Yaml(Box::new(error)))?;
-    if keys.0.is_empty()
+    if keys.values.is_empty()
         && let Ok(Answer { data }) = parse(text)
     {
         keys = data;
@@ -34,14 +64,63 @@ pub(super) fn read(text: &str, name: &str) -> Result<Network, NetworkError> {
         (None, Some(seconds)) => seconds.saturating_mul(1000),
         (None, None) => return Err(NetworkError::Invalid("SLOT_DURATION_MS: missing".to_owned())),
     };
-    Ok(Network {
+
+    let network = Network {
         name: keys.text("CONFIG_NAME").filter(|name| !name.is_empty()).unwrap_or(name).to_owned(),
         preset: preset(&keys)?,
         forks: schedule(&keys)?,
         slot_duration_ms,
         genesis_validators_root: None,
         genesis_time: None,
-    })
+    };
+
+    check_slot_length_is_constant(&keys, &network)?;
+    check_forks_are_known(&keys, &network)?;
+    Ok(network)
+}
+
+fn check_slot_length_is_constant(keys: &Keys, network: &Network) -> Result<(), NetworkError> {
+    for (name, unit_ms) in SLOT_LENGTHS {
+        let differs = |length: u64| length.saturating_mul(unit_ms) != network.slot_duration_ms();
+
+        for key in keys.values.keys() {
+            let Some(fork) = key.strip_prefix(name).and_then(|suffix| suffix.strip_prefix('_')) else { continue };
+            let epoch = keys.fork_epoch(fork)?;
+            if is_reachable(network, epoch) && keys.uint64(key)?.is_some_and(differs) {
+                return Err(NetworkError::SlotLengthChanges { key: key.clone(), epoch });
+            }
+        }
+
+        for entry in &keys.slot_schedule {
+            let epoch = entry.number("EPOCH", numbers::epoch)?.unwrap_or_default();
+            if is_reachable(network, epoch) && entry.uint64(name)?.is_some_and(differs) {
+                return Err(NetworkError::SlotLengthChanges { key: SLOT_SCHEDULE.to_owned(), epoch });
+            }
+        }
+    }
+    Ok(())
+}
+
+fn check_forks_are_known(keys: &Keys, network: &Network) -> Result<(), NetworkError> {
+    for (key, value) in &keys.values {
+        let Some(fork) = key.strip_suffix("_FORK_EPOCH") else { continue };
+        let is_known = fork == "GENESIS" || Fork::ALL.iter().any(|known| known.name() == fork);
+        if is_known || value.is_empty() {
+            continue;
+        }
+
+        let epoch = keys.fork_epoch(fork)?;
+        if is_reachable(network, epoch) {
+            return Err(NetworkError::UnknownFork { fork: fork.to_owned(), epoch });
+        }
+    }
+    Ok(())
+}
+
+/// Whether an epoch is meant as a date. Test networks often write a number like 99999999 for "never".
+const fn is_reachable(network: &Network, epoch: Epoch) -> bool {
+    const CENTURY_MS: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
+    epoch.saturating_mul(network.epoch_duration_ms()) < CENTURY_MS
 }
 
 /// Tolerates a huge number that was saved as `.inf`.
@@ -81,7 +160,7 @@ fn schedule(keys: &Keys) -> Result<[ForkEntry; Fork::COUNT], NetworkError> {
     let mut before = Fork::Phase0;
     for fork in Fork::ALL.iter().copied().skip(1) {
         let version = keys.version(fork)?;
-        let epoch = keys.epoch(fork)?;
+        let epoch = keys.fork_epoch(fork.name())?;
         if epoch != FAR_FUTURE_EPOCH && version.is_none() {
             return Err(NetworkError::Invalid(format!(
                 "{fork}_FORK_EPOCH is {epoch}, but {fork}_FORK_VERSION is missing"
@@ -106,33 +185,41 @@ struct Answer {
     data: Keys,
 }
 
-/// The values of the keys that matter, as text: a YAML number would lose the form of `0x00000001`.
-struct Keys(BTreeMap<String, String>);
+/// The keys that matter.
+#[derive(Default)]
+struct Keys {
+    /// As text: a YAML number would lose the form of `0x00000001`.
+    values: BTreeMap<String, String>,
+    /// The entries of `SLOT_DURATION_SCHEDULE`.
+    slot_schedule: Vec<Self>,
+}
 
 impl Keys {
     fn is_known(key: &str) -> bool {
         const SINGLE: &[&str] = &[
             "PRESET_BASE",
             "CONFIG_NAME",
-            "SLOT_DURATION_MS",
-            "SECONDS_PER_SLOT",
+            "EPOCH",
             "SLOTS_PER_EPOCH",
             "MAX_COMMITTEES_PER_SLOT",
             "MAX_VALIDATORS_PER_COMMITTEE",
             "SYNC_COMMITTEE_SIZE",
         ];
-        SINGLE.contains(&key) || key.ends_with("_FORK_VERSION") || key.ends_with("_FORK_EPOCH")
+        SINGLE.contains(&key)
+            || SLOT_LENGTHS.iter().any(|(name, _)| key.starts_with(name))
+            || key.ends_with("_FORK_VERSION")
+            || key.ends_with("_FORK_EPOCH")
     }
 
     fn text(&self, key: &str) -> Option<&str> {
-        self.0.get(key).map(String::as_str)
+        self.values.get(key).map(String::as_str)
     }
 
     fn uint64(&self, key: &str) -> Result<Option<u64>, NetworkError> {
         self.number(key, numbers::uint64)
     }
 
-    fn epoch(&self, fork: Fork) -> Result<Epoch, NetworkError> {
+    fn fork_epoch(&self, fork: &str) -> Result<Epoch, NetworkError> {
         Ok(self.number(&format!("{fork}_FORK_EPOCH"), numbers::epoch)?.unwrap_or(FAR_FUTURE_EPOCH))
     }
 
@@ -175,19 +262,21 @@ impl<'de> Deserialize<'de> for Keys {
             }
 
             fn visit_map<A: MapAccess<'de>>(self, mut access: A) -> Result<Keys, A::Error> {
-                let mut keys = BTreeMap::new();
+                let mut keys = Keys::default();
                 while let Some(key) = access.next_key::<String>()? {
                     let key = key.to_ascii_uppercase();
                     if Keys::is_known(&key) {
                         let value = access.next_value::<Option<String>>()?.unwrap_or_default();
-                        if keys.insert(key.clone(), value).is_some() {
+                        if keys.values.insert(key.clone(), value).is_some() {
                             return Err(A::Error::custom(format!("{} is given twice", key.escape_debug())));
                         }
+                    } else if key == SLOT_SCHEDULE {
+                        keys.slot_schedule.extend(access.next_value::<Option<Vec<Keys>>>()?.unwrap_or_default());
                     } else {
                         access.next_value::<IgnoredAny>()?;
                     }
                 }
-                Ok(Keys(keys))
+                Ok(keys)
             }
         }
         deserializer.deserialize_map(KeysVisitor)

@@ -117,6 +117,57 @@ fn a_configuration_needs_little_and_ignores_what_it_does_not_know() {
     assert_eq!(*Network::from_yaml(&gnosis, "x").unwrap().preset(), Preset::GNOSIS);
 }
 
+const ALTAIR_AT_3: &str = "ALTAIR_FORK_VERSION: 0x01000001\nALTAIR_FORK_EPOCH: 3\n";
+
+#[test]
+fn a_scheduled_change_that_cannot_be_followed_is_refused_by_name() {
+    for (keys, expected) in [
+        ("SLOT_DURATION_MS_ALTAIR: 5000", "SLOT_DURATION_MS_ALTAIR changes the slot length at epoch 3"),
+        ("seconds_per_slot_altair: '7'", "SECONDS_PER_SLOT_ALTAIR changes the slot length at epoch 3"),
+        (
+            "SLOT_DURATION_MS_EIP8198: 5000\nEIP8198_FORK_EPOCH: 9",
+            "SLOT_DURATION_MS_EIP8198 changes the slot length at epoch 9",
+        ),
+        (
+            "SLOT_DURATION_SCHEDULE:\n- {EPOCH: 0, SLOT_DURATION_MS: 6000}\n- {EPOCH: 8, SLOT_DURATION_MS: 5000}",
+            "SLOT_DURATION_SCHEDULE changes the slot length at epoch 8",
+        ),
+        ("EIP8205_FORK_VERSION: 0xe8205000\nEIP8205_FORK_EPOCH: 900", "schedules the fork EIP8205 for epoch 900"),
+        ("EIP8205_FORK_EPOCH: 0", "schedules the fork EIP8205 for epoch 0"),
+    ] {
+        let error = Network::from_yaml(&format!("{MINIMAL}{ALTAIR_AT_3}{keys}\n"), "x").unwrap_err().to_string();
+        assert!(error.contains(expected) && error.contains("upgrade Consigner"), "{keys}: {error}");
+    }
+
+    let from_a_beacon_node = r#"{"data": {"GENESIS_FORK_VERSION": "0x00000001", "SECONDS_PER_SLOT": "12",
+        "SLOT_DURATION_SCHEDULE": [{"EPOCH": "8", "SLOT_DURATION_MS": "10000"}]}}"#;
+    let error = Network::from_yaml(from_a_beacon_node, "x").unwrap_err();
+    assert!(matches!(error, NetworkError::SlotLengthChanges { epoch: 8, .. }), "{error}");
+}
+
+#[test]
+fn changes_without_a_date_or_an_effect_are_ignored() {
+    let plain = format!("{MINIMAL}{ALTAIR_AT_3}");
+    let expected = Network::from_yaml(&plain, "x").unwrap();
+
+    for keys in [
+        "SLOT_DURATION_MS_ALTAIR: 6000\nSECONDS_PER_SLOT_ALTAIR: 6",
+        "SLOT_DURATION_MS_HEZE: 5000",
+        "SLOT_DURATION_MS_EIP8198: 5000\nEIP8198_FORK_EPOCH: 18446744073709551615",
+        "SLOT_DURATION_SCHEDULE:",
+        "SLOT_DURATION_SCHEDULE: []",
+        "SLOT_DURATION_SCHEDULE: [{EPOCH: 0, SLOT_DURATION_MS: 6000, AGGREGATE_DUE_MS: 4000}]",
+        "SLOT_DURATION_SCHEDULE: [{EPOCH: 18446744073709551615, SLOT_DURATION_MS: 5000}]",
+        "GENESIS_FORK_EPOCH: 0",
+        "EIP8205_FORK_VERSION: 0xe8205000",
+        "EIP8205_FORK_EPOCH:",
+        "EIP8205_FORK_EPOCH: 1.8446744073709552e+19",
+        "EIP8205_FORK_EPOCH: 99999999",
+    ] {
+        assert_eq!(Network::from_yaml(&format!("{plain}{keys}\n"), "x").unwrap(), expected, "{keys}");
+    }
+}
+
 #[test]
 fn what_is_wrong_in_a_configuration_is_named() {
     let cases = [
