@@ -4,6 +4,7 @@
 //! shares no code with the product through it.
 #![expect(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "a panic is how a test fails")]
 
+pub mod capacity;
 pub mod cluster;
 pub mod need;
 pub mod pgbouncer;

@@ -18,6 +18,7 @@ use consigner_rules::primitives::ClusterId;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{Command, Outcome, Particulars, PublicKey, Root, SealedKey, SignRequest, SigningType};
 use consigner_storage::DiskSpace;
+use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::pki::{Authority, Subject};
 use consigner_testkit::ports::reserve_port;
 use consigner_testkit::wait::until;
@@ -86,6 +87,8 @@ impl Node {
 
 impl Lab {
     pub fn new(nodes: u64, snapshot_every: u64) -> Self {
+        wait_for_room();
+
         let dir = tempfile::tempdir().unwrap();
         let ca = Authority::new("peers");
         ca.write(dir.path(), "ca");

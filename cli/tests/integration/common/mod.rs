@@ -5,6 +5,7 @@ use consigner_api::client::ClusterClient;
 use consigner_devnet::deployment::Deployment;
 use consigner_devnet::signing::{Chain, Duty, Signed, Vote, sign};
 use consigner_rules::{Network, PublicKey};
+use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::cluster::Dev;
 use consigner_testkit::process::{self, command};
 use std::path::Path;
@@ -39,6 +40,8 @@ pub fn start_dev(dir: &Path, arguments: &[&str]) -> Dev {
 
 /// Like [`start_dev`], with variables for the nodes.
 pub fn start_dev_with(dir: &Path, arguments: &[&str], variables: &[(&str, &str)]) -> Dev {
+    wait_for_room();
+
     let mut command = consigner();
     command.envs(variables.iter().copied());
     Dev::spawn(command, dir, arguments).unwrap()
