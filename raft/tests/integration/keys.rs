@@ -151,7 +151,8 @@ async fn a_member_with_a_longer_lease_is_waited_for_as_long() {
     lab.timing.lease = Duration::from_secs(2);
     let new = lab.newcomer(3, false).await;
     lab.cluster(1).change(Change::Add(new)).await.unwrap();
-    lab.all_settled(2, &[1, 2, 3]).await;
+    // A node learns the length of a lease from the calls of its holder.
+    lab.all_settled(3, &[1, 2, 3]).await;
     lab.stop(3).await;
     for id in [1, 2] {
         let asked = Instant::now();

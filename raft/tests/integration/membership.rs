@@ -283,8 +283,6 @@ async fn a_node_joins_when_no_founder_is_left() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_node_is_replaced_and_leadership_is_moved() {
     let mut lab = Lab::steady(3, 10_000).await;
-    // They rise while every member is there; under the first rules there are no join tokens.
-    until("the rules", async || lab.cluster(1).read(|state| state.rules_version()) >= 2).await;
     let dead = lab.follower().await;
     lab.stop(dead).await;
     let new = lab.newcomer(4, true).await;
@@ -322,7 +320,6 @@ async fn a_dead_node_is_replaced_and_leadership_is_moved() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_same_machine_with_a_new_disk_takes_its_own_place_and_no_other() {
     let mut lab = Lab::steady(3, 10_000).await;
-    until("the rules", async || lab.cluster(1).read(|state| state.rules_version()) >= 2).await;
     let lost = lab.follower().await;
     lab.stop(lost).await;
     let other = lab.follower().await;
@@ -351,7 +348,6 @@ async fn the_same_machine_with_a_new_disk_takes_its_own_place_and_no_other() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_node_that_was_away_follows_a_leader_that_joined_meanwhile() {
     let mut lab = Lab::steady(3, 10_000).await;
-    until("the rules", async || lab.cluster(1).read(|state| state.rules_version()) >= 2).await;
     let away = lab.follower().await;
     lab.stop(away).await;
     let new = lab.newcomer(4, true).await;

@@ -19,7 +19,8 @@ fn rules_of(lab: &Lab, id: u64) -> u32 {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_new_cluster_moves_to_the_newest_rules_by_itself() {
-    let lab = Lab::up(3, 1_000).await;
+    let mut lab = Lab::new(3, 1_000);
+    lab.found().await;
     // From any node, at once: the proposal waits for the rules.
     let follower = lab.follower().await;
     let began = Instant::now();

@@ -280,10 +280,11 @@ impl Lab {
         (&mut node.listener).await.unwrap();
     }
 
-    /// Starts all nodes, makes the cluster, imports [`KEY`].
+    /// Starts all nodes, makes the cluster, imports [`KEY`], and waits for the newest rules.
     pub async fn up(nodes: u64, snapshot_every: u64) -> Self {
         let mut lab = Self::new(nodes, snapshot_every);
         lab.found().await;
+        lab.until_rules_are_raised().await;
         lab
     }
 
@@ -292,10 +293,17 @@ impl Lab {
         let mut lab = Self::new(nodes, snapshot_every);
         lab.timing = steady();
         lab.found().await;
+        lab.until_rules_are_raised().await;
         lab
     }
 
-    /// As [`Lab::up`], of a lab that was made already.
+    /// The rules rise only while every member answers, so a test must not stop one earlier. The instance comes last.
+    async fn until_rules_are_raised(&self) {
+        let has_instance = |node: &Node| node.cluster.read(|state| state.instance().is_some());
+        until("the newest rules", async || self.nodes.values().all(has_instance)).await;
+    }
+
+    /// As [`Lab::up`], of a lab that was made already. Does not wait for the newest rules.
     pub async fn found(&mut self) {
         let members: Vec<u64> = self.members.keys().copied().collect();
         for id in &members {
