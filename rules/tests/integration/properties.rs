@@ -422,7 +422,20 @@ proptest! {
     fn an_imported_root_is_never_repeatable(import in imports(), duty in duties(), root in roots()) {
         let mut history = History::default();
         history.merge(&import);
-        prop_assert_ne!(history.judge(&duty, &root, None), Ruling::Repeat);
+
+        // A random request seldom equals an imported message, so those are asked for too.
+        let mut requests = vec![(duty, root)];
+        if let Some(ImportedBlock { slot, signing_root: Some(root) }) = import.block {
+            requests.push((AgreedDuty::Block { slot }, root));
+        }
+        if let Some(votes) = import.attestation && let Some((source_epoch, root)) = votes.at_max_target {
+            requests.push((AgreedDuty::Attestation { source_epoch, target_epoch: votes.max_target_epoch }, root));
+        }
+
+        for (duty, root) in requests {
+            let mut imported = history;
+            prop_assert_ne!(imported.judge(&duty, &root, None), Ruling::Repeat);
+        }
     }
 
     #[test]
