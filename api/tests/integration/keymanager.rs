@@ -14,6 +14,7 @@ use consigner_rules::slashing::ImportedBlock;
 use consigner_rules::{Change, HistoryImport, PublicKey, Root};
 use http::Method;
 use serde_json::{Value, json};
+use std::time::Instant;
 
 /// An empty cluster of one node.
 async fn empty() -> (Node, Root) {
@@ -342,8 +343,12 @@ async fn a_deletion_waits_for_a_node_out_of_contact_and_never_guesses_without_a_
     let third = nodes.pop().unwrap();
     third.app.cluster.shutdown(support::LONG).await;
     drop(third);
+
+    let started = Instant::now();
     let (statuses, exported) = delete(&nodes[0].manager(), &names[..1]).await;
+    assert!(started.elapsed() > support::timing().lease, "the absent node's lease may still be running");
     assert_eq!((statuses, exported["data"][0]["pubkey"].clone()), (vec!["deleted".to_owned()], json!(names[0])));
+
     let second = nodes.pop().unwrap();
     second.app.cluster.shutdown(support::LONG).await;
     drop(second);

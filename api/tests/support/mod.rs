@@ -35,7 +35,7 @@ pub const LONG: Duration = Duration::from_secs(60);
 
 /// A loaded machine may stall a node for seconds. The leader then stays in office and requests wait, for less than the
 /// ten seconds after which a sign request times out.
-fn timing() -> Timing {
+pub fn timing() -> Timing {
     Timing { lease: Duration::from_secs(3), leader_wait: Duration::from_secs(8), ..Timing::default() }
 }
 
