@@ -1,7 +1,7 @@
 //! Disks that were wiped, rolled back or copied, over real sockets: a node that starts with one takes no part (S5).
 
 use crate::support;
-use crate::support::{CLUSTER, DEADLINE, Lab, Node, attestation, copy_dir, sign, try_sign};
+use crate::support::{CLUSTER, DEADLINE, KEY, Lab, Node, attestation, copy_dir, import, sign, try_sign};
 use consigner_raft::{AcceptRestartError, AuthorizeError, Change, Leadership, Role};
 use consigner_storage::{DataDir, NodeIdentity, RealDisk};
 use consigner_testkit::wait::Deadline;
@@ -15,6 +15,20 @@ use std::time::Duration;
 async fn sign_targets(lab: &Lab, at: u64, targets: std::ops::RangeInclusive<u64>) {
     for target in targets {
         assert!(sign(lab.cluster(at), &attestation(0, target, 1)).await.is_ok(), "target {target}");
+    }
+}
+
+/// Waits until every node has a record that node `id` held all that is committed now.
+async fn until_position_is_noted(lab: &Lab, leader: u64, id: u64) {
+    let committed = lab.cluster(leader).status().commit_index.unwrap();
+    let has_note =
+        |node: &Node| node.cluster.read(|state| state.position_of(id).is_some_and(|at| at.index >= committed));
+
+    let deadline = Deadline::default();
+    while !lab.nodes.values().all(has_note) {
+        // A log that ends with a note gets no other, so this adds an entry that changes nothing.
+        lab.cluster(leader).propose(vec![import(KEY)], DEADLINE).await.unwrap();
+        deadline.pause("the position to be noted").await;
     }
 }
 
@@ -137,13 +151,7 @@ async fn a_leaders_disk_that_went_back_is_noticed() {
     sign_targets(&lab, leader, 1..=5).await;
     let older = image(&lab, leader, "older");
     sign_targets(&lab, leader, 6..=15).await;
-    let noted = lab.cluster(leader).status().commit_index.unwrap();
-    until("the position to be noted", async || {
-        lab.nodes.values().all(|node| {
-            node.cluster.read(|state| state.position_of(leader).is_some_and(|position| position.index >= noted))
-        })
-    })
-    .await;
+    until_position_is_noted(&lab, leader, leader).await;
     lab.stop(leader).await;
     put_back(&lab, leader, &older);
     lab.start(leader).await;
@@ -162,13 +170,7 @@ async fn when_all_start_at_once_what_was_noted_tells_the_disk_that_went_back() {
     sign_targets(&lab, leader, 1..=3).await;
     let older = image(&lab, behind, "older");
     sign_targets(&lab, leader, 4..=12).await;
-    let noted = lab.cluster(leader).status().commit_index.unwrap();
-    until("the position to be noted", async || {
-        lab.nodes.values().all(|node| {
-            node.cluster.read(|state| state.position_of(behind).is_some_and(|position| position.index >= noted))
-        })
-    })
-    .await;
+    until_position_is_noted(&lab, leader, behind).await;
     for id in 1..=3 {
         lab.stop(id).await;
     }
