@@ -105,7 +105,8 @@ impl Scene {
         let made = openssl.run(&arguments, "").await.unwrap();
         assert_eq!(made.code, Some(0), "{}", made.text);
         let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/outside/Signer.java");
-        let (vote, url) = (self.vote(), self.sign_url(self.follower().await));
+        let vote = self.vote();
+        let url = self.sign_url(self.follower().await);
         let body = self.body(&vote);
         let arguments = [text(&program), &url, text(&store), PASSWORD, text(&files.ca), text(&body)];
         let said = java.run(&arguments, "").await.unwrap();
@@ -117,7 +118,8 @@ impl Scene {
         let program = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/outside/fetch.mjs");
         let files = &self.good.files;
         let files = [text(&files.cert), text(&files.key), text(&files.ca)];
-        let (vote, url) = (self.vote(), self.sign_url(self.follower().await));
+        let vote = self.vote();
+        let url = self.sign_url(self.follower().await);
         let body = self.body(&vote);
 
         let arguments = [text(&program), &url, files[0], files[1], files[2], text(&body)];
