@@ -85,15 +85,16 @@ fn check_slot_length_is_constant(keys: &Keys, network: &Network) -> Result<(), N
 
         for key in keys.values.keys() {
             let Some(fork) = key.strip_prefix(name).and_then(|suffix| suffix.strip_prefix('_')) else { continue };
-            let epoch = keys.fork_epoch(fork)?;
-            if is_reachable(network, epoch) && keys.uint64(key)?.is_some_and(differs) {
+            if let Some(epoch) = scheduled_epoch(keys, network, fork)?
+                && keys.uint64(key)?.is_some_and(differs)
+            {
                 return Err(NetworkError::SlotLengthChanges { key: key.clone(), epoch });
             }
         }
 
         for entry in &keys.slot_schedule {
             let epoch = entry.number("EPOCH", numbers::epoch)?.unwrap_or_default();
-            if is_reachable(network, epoch) && entry.uint64(name)?.is_some_and(differs) {
+            if !means_never(network, epoch) && entry.uint64(name)?.is_some_and(differs) {
                 return Err(NetworkError::SlotLengthChanges { key: SLOT_SCHEDULE.to_owned(), epoch });
             }
         }
@@ -102,25 +103,30 @@ fn check_slot_length_is_constant(keys: &Keys, network: &Network) -> Result<(), N
 }
 
 fn check_forks_are_known(keys: &Keys, network: &Network) -> Result<(), NetworkError> {
-    for (key, value) in &keys.values {
+    for key in keys.values.keys() {
         let Some(fork) = key.strip_suffix("_FORK_EPOCH") else { continue };
         let is_known = fork == "GENESIS" || Fork::ALL.iter().any(|known| known.name() == fork);
-        if is_known || value.is_empty() {
-            continue;
-        }
-
-        let epoch = keys.fork_epoch(fork)?;
-        if is_reachable(network, epoch) {
+        if !is_known && let Some(epoch) = scheduled_epoch(keys, network, fork)? {
             return Err(NetworkError::UnknownFork { fork: fork.to_owned(), epoch });
         }
     }
     Ok(())
 }
 
-/// Whether an epoch is meant as a date. Test networks often write a number like 99999999 for "never".
-const fn is_reachable(network: &Network, epoch: Epoch) -> bool {
+/// The first epoch of a fork, unless the file leaves it open.
+fn scheduled_epoch(keys: &Keys, network: &Network, fork: &str) -> Result<Option<Epoch>, NetworkError> {
+    if keys.text(&format!("{fork}_FORK_EPOCH")).is_none_or(str::is_empty) {
+        return Ok(None);
+    }
+
+    let epoch = keys.fork_epoch(fork)?;
+    Ok((!means_never(network, epoch)).then_some(epoch))
+}
+
+/// Test networks often write a large number for "never". The usual one is decades away even with the shortest epochs.
+const fn means_never(network: &Network, epoch: Epoch) -> bool {
     const CENTURY_MS: u64 = 100 * 365 * 24 * 60 * 60 * 1000;
-    epoch.saturating_mul(network.epoch_duration_ms()) < CENTURY_MS
+    epoch >= 99_999_999 || epoch.saturating_mul(network.epoch_duration_ms()) >= CENTURY_MS
 }
 
 /// Tolerates a huge number that was saved as `.inf`.

@@ -161,11 +161,25 @@ fn changes_without_a_date_or_an_effect_are_ignored() {
         "GENESIS_FORK_EPOCH: 0",
         "EIP8205_FORK_VERSION: 0xe8205000",
         "EIP8205_FORK_EPOCH:",
+        "EIP8205_FORK_EPOCH:\nSLOT_DURATION_MS_EIP8205: 5000",
         "EIP8205_FORK_EPOCH: 1.8446744073709552e+19",
         "EIP8205_FORK_EPOCH: 99999999",
     ] {
         assert_eq!(Network::from_yaml(&format!("{plain}{keys}\n"), "x").unwrap(), expected, "{keys}");
     }
+}
+
+#[test]
+fn a_large_epoch_means_never_with_short_and_long_epochs() {
+    let loads = |preset: &str, seconds: u64, epoch: u64| {
+        let clock = format!("PRESET_BASE: {preset}\nSECONDS_PER_SLOT: {seconds}");
+        let file = format!("{clock}\nGENESIS_FORK_VERSION: 0x00000001\nEIP8205_FORK_EPOCH: {epoch}");
+        Network::from_yaml(&file, "x").is_ok()
+    };
+
+    assert!(loads("minimal", 1, 99_999_999));
+    assert!(loads("mainnet", 12, 9_999_999));
+    assert!(!loads("minimal", 1, 9_999_999), "less than three years after genesis");
 }
 
 #[test]
