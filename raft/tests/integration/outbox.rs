@@ -39,8 +39,7 @@ async fn lab_with(nodes: u64, snapshot_every: u64, outbox: impl Fn(u64) -> Outbo
     lab.timing = steady();
     lab.outboxes = (1..=nodes).map(|id| (id, outbox(id))).collect();
     lab.found().await;
-    until("the rules", async || lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3))
-        .await;
+    lab.until_rules_are_raised().await;
     lab
 }
 
@@ -136,8 +135,7 @@ async fn a_node_that_came_back_by_snapshot_gets_its_rows_from_the_members() {
     lab.disks = (1..=3).map(|id| (id, disk.clone())).collect();
     lab.outboxes = (1..=3).map(|id| (id, archived())).collect();
     lab.found().await;
-    until("the rules", async || lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3))
-        .await;
+    lab.until_rules_are_raised().await;
     attest(lab.cluster(1), 1..=5).await;
     let archived = rows(lab.cluster(1), 0);
     let mark = mark_over(lab.cluster(1), &archived);
@@ -190,8 +188,7 @@ async fn a_full_outbox_stops_no_signature_and_the_moved_mark_empties_it() {
     lab.disks = (1..=3).map(|id| (id, disk_of_size(disk_of(id)))).collect();
     lab.outboxes = (1..=3).map(|id| (id, archived())).collect();
     lab.found().await;
-    until("the rules", async || lab.nodes.values().all(|node| node.cluster.read(|state| state.rules_version()) >= 3))
-        .await;
+    lab.until_rules_are_raised().await;
     attest(lab.cluster(1), 1..=2).await;
     let first = mark_over(lab.cluster(1), &rows(lab.cluster(1), 0));
     lab.cluster(1).advance_archive(0, first).await.unwrap();

@@ -236,8 +236,8 @@ impl Lab {
     /// Starts a new node with a join token, and says how it is to be added.
     pub async fn newcomer(&mut self, id: u64, promote: bool) -> AddMember {
         let cluster = self.nodes.values().next().unwrap().cluster.clone();
-        // Raised within a second or two of the cluster's birth; before that there are no tokens.
-        until("the rules", async || cluster.read(|state| state.rules_version()) >= 2).await;
+        // The first rules have no tokens.
+        until_newest_rules(&cluster).await;
         let token = cluster.join_token_create(id, Duration::from_secs(600)).await;
         let hash = join_token_hash(&token.unwrap().text);
         AddMember { promote, ..self.stranger(id, Some(hash)).await }
@@ -297,10 +297,11 @@ impl Lab {
         lab
     }
 
-    /// The rules rise only while every member answers, so a test must not stop one earlier. The instance comes last.
-    async fn until_rules_are_raised(&self) {
-        let has_instance = |node: &Node| node.cluster.read(|state| state.instance().is_some());
-        until("the newest rules", async || self.nodes.values().all(has_instance)).await;
+    /// The rules rise only while every member answers, so a test must not stop one earlier.
+    pub async fn until_rules_are_raised(&self) {
+        for node in self.nodes.values() {
+            until_newest_rules(&node.cluster).await;
+        }
     }
 
     /// As [`Lab::up`], of a lab that was made already. Does not wait for the newest rules.
@@ -369,6 +370,11 @@ impl Lab {
         let leader = self.leader().await;
         *self.nodes.keys().find(|id| **id != leader).unwrap()
     }
+}
+
+/// The instance id is the last entry that a leader writes when it raises the rules.
+async fn until_newest_rules(cluster: &Cluster) {
+    until("the newest rules", async || cluster.read(|state| state.instance().is_some())).await;
 }
 
 /// Timers under which a leader stays leader although a loaded machine keeps it silent for seconds, for tests that rely
