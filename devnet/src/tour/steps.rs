@@ -5,7 +5,7 @@ use crate::deployment::Deployment;
 use crate::faults::{self, Kill};
 use crate::signing::{Chain, Duty, Signed, Vote, sign, sign_as};
 use bytes::Bytes;
-use consigner_api::client::ClusterClient;
+use consigner_api::client::{ClusterClient, admin};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
 use consigner_rules::{Epoch, PublicKey, Signature};
@@ -20,6 +20,9 @@ const UNKNOWN_AGENT: &str = "tour";
 
 /// The longest acceptable failover. L1 requires one second, but only on a machine that is not overloaded.
 const GAP_MAX: Duration = Duration::from_secs(10);
+
+/// How many elections may fall into one step.
+const ELECTIONS_MAX: usize = 5;
 
 /// State shared by the steps.
 pub(super) struct Tour {
@@ -88,16 +91,24 @@ impl Tour {
     }
 
     async fn redirected(&self) -> Seen {
-        let (leader_url, follower) = self.leader_and_follower().await?;
         let duty = self.duty(self.chain.attestation(&self.vote(0, 1)));
-        let first = sign_as(&follower, &duty, Some(FOLLOWING_AGENT)).await?;
-        let Signed::Redirect(location) = first else { bail!("expected a redirect, got {first}") };
-        if !location.starts_with(&leader_url) {
-            bail!("redirected to {location}, but {leader_url} leads");
-        }
+        let (leader_url, follower) = within_one_term(|| self.term(), || self.expect_redirect(&duty)).await?;
+
         let followed = sign_as(&follower.following(true), &duty, Some(FOLLOWING_AGENT)).await;
         self.verified(&duty, followed?)?;
         Ok(format!("307 to {leader_url}, signed there, signature verified"))
+    }
+
+    /// Returns the leader's URL and the follower that redirected to it.
+    async fn expect_redirect(&self, duty: &Duty) -> Result<(String, ClusterClient)> {
+        let (leader_url, follower) = self.leader_and_follower().await?;
+
+        let response = sign_as(&follower, duty, Some(FOLLOWING_AGENT)).await?;
+        let Signed::Redirect(location) = response else { bail!("expected a redirect, got {response}") };
+        if !location.starts_with(&leader_url) {
+            bail!("redirected to {location}, but {leader_url} leads");
+        }
+        Ok((leader_url, follower))
     }
 
     async fn forwarded(&self) -> Seen {
@@ -192,6 +203,12 @@ impl Tour {
         Ok((url, self.signer.only(&follower.api_url)))
     }
 
+    async fn term(&self) -> Result<u64> {
+        let cluster = admin::status(&self.admin).await?;
+        let members = cluster.nodes.iter().filter_map(|node| node.status.as_ref());
+        members.map(|status| status.term).max().context("no node reports its term")
+    }
+
     fn each_node(&self) -> impl Iterator<Item = ClusterClient> {
         self.signer.endpoints().iter().map(|url| self.signer.only(url).following(true))
     }
@@ -215,6 +232,23 @@ impl Tour {
     }
 }
 
+/// Makes an observation that depends on which node leads. On a busy machine an election can fall into it, and then its
+/// result says nothing, whether good or bad.
+async fn within_one_term<T, Term, Observation>(term: impl Fn() -> Term, observe: impl Fn() -> Observation) -> Result<T>
+where
+    Term: Future<Output = Result<u64>>,
+    Observation: Future<Output = Result<T>>,
+{
+    for _ in 0..ELECTIONS_MAX {
+        let term_before = term().await?;
+        let result = observe().await;
+        if term().await? == term_before {
+            return result;
+        }
+    }
+    bail!("{ELECTIONS_MAX} elections interrupted this step; run the tour again when the machine is less busy")
+}
+
 fn judge(kill: &Kill) -> Seen {
     let seen = format!(
         "node {} (pid {}) got SIGKILL; next signature after {} ms",
@@ -223,4 +257,30 @@ fn judge(kill: &Kill) -> Seen {
         kill.gap.as_millis()
     );
     if kill.gap <= GAP_MAX { Ok(seen) } else { Err(Error::new(seen)) }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::cell::Cell;
+
+    /// The first `elections` observations each end a term. An observation fails unless it is made in `good_term`.
+    async fn observe(elections: u64, good_term: u64) -> std::result::Result<u64, String> {
+        let term = Cell::new(0);
+        let observation = async || {
+            let observed = term.replace(elections.min(term.get() + 1));
+            if observed == good_term { Ok(observed) } else { Err(Error::new(format!("wrong in term {observed}"))) }
+        };
+
+        within_one_term(async || Ok(term.get()), observation).await.map_err(|error| error.to_string())
+    }
+
+    #[tokio::test]
+    async fn only_an_observation_without_an_election_counts() {
+        assert_eq!(observe(0, 0).await, Ok(0));
+        assert_eq!(observe(2, 2).await, Ok(2));
+        assert_eq!(observe(0, 1).await, Err("wrong in term 0".to_owned()));
+        assert_eq!(observe(1, 0).await, Err("wrong in term 1".to_owned()));
+        assert!(observe(u64::MAX, 0).await.unwrap_err().starts_with("5 elections"));
+    }
 }
