@@ -398,10 +398,12 @@ async fn a_watched_directory_brings_keys_in_once_and_never_takes_one_away() {
     let (first, second, third) = (secret(20), secret(21), secret(22));
     files.write("keys/first.json", &keystore(&first));
     let password = files.write("password", PASSWORD);
+    // `/reload` needs a leader. With the default lease, a busy machine can be without one for longer than a call waits.
     let overlay = files.write(
         "overlay.yaml",
         &format!(
-            "keys: {{source: {{keystores-path: {}, keystores-password-file: {password}, poll-interval: 200ms}}}}\n",
+            "keys: {{source: {{keystores-path: {}, keystores-password-file: {password}, poll-interval: 200ms}}}}\n\
+             raft: {{lease: 3s}}\n",
             files.path("keys").display()
         ),
     );
