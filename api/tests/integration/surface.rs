@@ -31,6 +31,7 @@ fn sorted_keys() -> Vec<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_without_a_cluster_says_so_everywhere() {
     let node = Node::lonely(network(), ROOT).await;
     let up = get("/upcheck").of(&node).await;

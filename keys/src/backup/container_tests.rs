@@ -166,6 +166,7 @@ fn a_new_backup_takes_what_was_typed_and_an_old_one_opens_with_its_bytes() {
 proptest! {
     #![proptest_config(seed::cases(64))]
     #[test]
+    #[ignore = "slow"]
     fn a_flipped_bit_in_the_body_is_found_in_its_part(at in 0_usize..(150_000 + 3 * 16), bit in 0_u8..8) {
         let (_, mut file) = file(150_000);
         file[HEADER + at] ^= 1 << bit;

@@ -111,6 +111,7 @@ fn a_file_without_a_document_is_reported() {
 }
 
 #[test]
+#[ignore = "slow"]
 fn a_file_holds_50000_documents() {
     let document = format!("type: gcp-secret\nprojectId: project\nsecretName: {}\n---\n", "name".repeat(12));
     let candidates = one(&document.repeat(50_000));

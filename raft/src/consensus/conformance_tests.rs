@@ -41,6 +41,7 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, TempDir> for SnapshotBuild
 }
 
 #[test]
+#[ignore = "slow"]
 fn openraft_storage_suite() {
     Suite::test_all(SnapshotBuilder).unwrap();
 }

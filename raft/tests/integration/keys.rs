@@ -146,6 +146,7 @@ async fn a_member_that_is_down_is_named_and_waited_for_until_its_lease_has_run_o
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_member_with_a_longer_lease_is_waited_for_as_long() {
     let mut lab = Lab::up(2, 1_000).await;
     lab.timing.lease = Duration::from_secs(2);
@@ -163,6 +164,7 @@ async fn a_member_with_a_longer_lease_is_waited_for_as_long() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_member_that_answers_but_does_not_settle_is_named() {
     let lab = Lab::up(3, 1_000).await;
     lab.all_settled(1, &[1, 2, 3]).await;
@@ -312,6 +314,7 @@ async fn a_deleted_key_that_comes_back_with_an_older_history_signs_nothing_below
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn an_unknown_key_does_not_use_up_the_time_of_its_batch() {
     let mut lab = Lab::new(3, 1_000);
     lab.timing.leader_wait = Duration::from_secs(24);

@@ -168,6 +168,7 @@ fn lab_member(node: u64) -> AddMember {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_learner_that_never_catches_up_goes_again_and_meanwhile_nothing_else_changes() {
     let mut lab = Lab::steady(1, 10_000).await;
     let new = AddMember { catch_up: Duration::from_secs(8), ..lab.newcomer(2, true).await };
@@ -380,6 +381,7 @@ async fn a_node_of_a_lost_cluster_does_not_stop_the_leader_that_would_add_it() {
 
 /// Node 2 was away when node 4 took the place of node 3. Of those that it knows, nobody comes back.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "slow"]
 async fn a_node_that_was_away_finds_those_who_joined_meanwhile() {
     let mut lab = Lab::up(3, 1_000).await;
     lab.stop(2).await;

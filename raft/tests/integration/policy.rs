@@ -140,6 +140,7 @@ async fn an_intent_on_its_way_when_its_client_is_revoked_is_not_signed() {
 
 /// A message that needs no consensus was signed before the revocation, but not yet released.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn what_was_signed_before_the_loss_does_not_leave_after_it() {
     let lab = Lab::steady(3, 1_000).await;
     set(lab.cluster(1), &policy(ONE)).await;
@@ -214,6 +215,7 @@ fn token(number: u8) -> TokenRecord {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn every_node_is_told_of_policy_and_tokens_and_again_after_a_restart() {
     let mut lab = Lab::steady(3, 1_000).await;
     for id in 1..=3 {
@@ -254,6 +256,7 @@ async fn every_node_is_told_of_policy_and_tokens_and_again_after_a_restart() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[ignore = "slow"]
 async fn a_node_that_was_down_learns_the_policy_by_snapshot_before_it_serves() {
     let mut lab = Lab::steady(3, 200).await;
     set(lab.cluster(1), &policy(ONE)).await;

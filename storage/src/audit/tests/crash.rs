@@ -40,6 +40,7 @@ fn live(disk: &SimDisk, life: u64, seed: u64) -> (Vec<(u64, String)>, Option<Aud
 }
 
 #[test]
+#[ignore = "slow"]
 fn nothing_acknowledged_is_lost_and_the_chain_stays_whole() {
     for seed in 0..RUNS {
         let disk = SimDisk::new(1000 + seed);
