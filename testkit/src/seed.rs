@@ -2,6 +2,7 @@
 //! another each time.
 
 use proptest::test_runner::{Config, RngSeed};
+use std::ops::Range;
 
 /// The variable that chooses a seed, and its older name.
 const VARIABLES: [&str; 2] = ["CONSIGNER_TEST_SEED", "CONSIGNER_CHAOS_SEED"];
@@ -17,6 +18,12 @@ pub fn seed() -> u64 {
 
     println!("to repeat this run, set {}={seed}", VARIABLES[0]);
     seed
+}
+
+/// One seed for each of `runs` runs of a test: `0..runs` by default. They stay small enough to calculate with.
+pub fn series(runs: u64) -> Range<u64> {
+    let first = seed().wrapping_sub(1) % (1 << 32) * runs;
+    first..first + runs
 }
 
 /// The configuration of a property test with this many cases.

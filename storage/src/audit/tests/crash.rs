@@ -1,6 +1,7 @@
 //! Power cuts at every operation: acknowledged lines survive, and the log verifies.
 
 use super::*;
+use consigner_testkit::seed;
 use std::sync::Mutex;
 
 /// Cuts per run of the test.
@@ -42,7 +43,7 @@ fn live(disk: &SimDisk, life: u64, seed: u64) -> (Vec<(u64, String)>, Option<Aud
 #[test]
 #[ignore = "slow"]
 fn nothing_acknowledged_is_lost_and_the_chain_stays_whole() {
-    for seed in 0..RUNS {
+    for seed in seed::series(RUNS) {
         let disk = SimDisk::new(1000 + seed);
         let mut acknowledged = Vec::new();
         let mut known = None;

@@ -5,6 +5,7 @@
 
 use super::*;
 use crate::disk::Fault;
+use consigner_testkit::seed;
 
 /// Runs of several crashes each.
 const RUNS: u64 = 400;
@@ -201,5 +202,5 @@ fn nothing_acknowledged_is_lost_and_nothing_wrong_appears() {
     if let Some(seed) = std::env::var("CONSIGNER_STORAGE_SEED").ok().and_then(|seed| seed.parse().ok()) {
         return run(seed);
     }
-    (0..RUNS).for_each(run);
+    seed::series(RUNS).for_each(run);
 }
