@@ -22,6 +22,9 @@ pub const LATE: Duration = Duration::from_millis(100);
 /// peers' pre-votes prevent a hasty election.
 const EXCUSES_MAX: u32 = 3;
 
+/// The silence allowed to a leader that has just come back, in voters' leases: one heartbeat may be missed.
+const PROBATION_LEASES: u32 = 2;
+
 /// How long to wait for the result of a vote, or for a leader after a start. This and the times below assume nearby
 /// nodes; [`RaftView::pace`] is added for distant ones.
 const LEADERLESS: Duration = Duration::from_millis(250);
@@ -74,6 +77,8 @@ pub struct Driver {
     called: Option<Now>,
     /// Last append of the leader that openraft accepted.
     accepted: Now,
+    /// When the leader was heard again after this node had given up on it.
+    returned: Option<Now>,
     /// Nodes whose ports are closed, and since when that is known.
     gone: BTreeMap<u64, Now>,
     /// A node that closed its connection, and when.
@@ -123,6 +128,7 @@ impl Driver {
             heard: now,
             called: None,
             accepted: now,
+            returned: None,
             gone: BTreeMap::new(),
             dropped: None,
             looked: None,
@@ -184,14 +190,26 @@ impl Driver {
 
     /// Answers a peer's pre-vote.
     pub fn answer(&self, now: Now) -> PreVote {
-        let is_late = self.looked.is_none_or(|looked| now.saturating_sub(looked) > LATE);
+        self.answer_with(now, self.suspects(now) || self.doubts() || self.has_relapsed(now))
+    }
+
+    /// Answers a peer that asks whether anything can be committed without it. A relapse is too short to tell.
+    pub fn answer_poll(&self, now: Now) -> PreVote {
+        self.answer_with(now, self.suspects(now) || self.doubts())
+    }
+
+    fn answer_with(&self, now: Now, misses_leader: bool) -> PreVote {
         let left = self.lease_end().saturating_sub(now).as_micros();
         PreVote {
-            agrees: self.view.may_vote && !is_late && (self.suspects(now) || self.doubts()),
+            agrees: self.view.may_vote && !self.is_late(now) && misses_leader,
             term: self.view.term,
             last: self.view.last,
             lease_left_us: u64::try_from(left).unwrap_or(u64::MAX),
         }
+    }
+
+    fn is_late(&self, now: Now) -> bool {
+        self.looked.is_none_or(|looked| now.saturating_sub(looked) > LATE)
     }
 
     /// The time from which openraft grants a vote here.
@@ -237,6 +255,7 @@ impl Driver {
         self.changed = now;
         self.heard = now;
         self.accepted = now;
+        self.returned = None;
         self.time_limit = LEADERLESS + self.jitter(LEADERLESS / 3) + self.view.pace * 2;
         match leader {
             Some(leader) => {
@@ -258,6 +277,12 @@ impl Driver {
         if !is_ours && !is_newer {
             return;
         }
+
+        let was_silent = arrived.saturating_sub(self.heard) > self.settings.silence && !self.is_late(now);
+        if is_ours && (was_silent || self.gone.contains_key(&leader)) {
+            self.returned = Some(arrived);
+        }
+
         self.heard = self.heard.max(arrived);
         self.excuses = 0;
         if accepted {
@@ -278,6 +303,13 @@ impl Driver {
             }
             None => now.saturating_sub(self.changed) > self.time_limit || self.is_alone(),
         }
+    }
+
+    /// Whether a leader that this node had given up on came back only briefly. Appends that waited for a connection
+    /// arrive even after their sender has lost its quorum, so it gets its full timeout only once it was heard for as long.
+    fn has_relapsed(&self, now: Now) -> bool {
+        let is_on_probation = self.returned.is_some_and(|returned| self.heard < returned + self.settings.silence);
+        is_on_probation && now.saturating_sub(self.heard) > self.settings.lease * PROBATION_LEASES
     }
 
     /// Whether the leader has closed its connection and sent nothing since. If a quorum sees that, nobody waits a round trip
@@ -319,7 +351,7 @@ impl Driver {
             Phase::Resting { .. } => self.calm(),
             Phase::Calm | Phase::Deferring { .. } => {}
         }
-        if self.suspects(now) {
+        if self.suspects(now) || self.has_relapsed(now) {
             return self.campaign(now);
         }
         if self.doubts() {

@@ -10,4 +10,6 @@ pub mod messages;
 pub mod placement;
 mod run;
 pub mod state;
+#[cfg(test)]
+mod timeout_tests;
 pub mod transfer;

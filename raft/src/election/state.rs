@@ -134,12 +134,12 @@ impl Elections {
         self.note(Input::Heard { leader: leader.node_id, term: leader.term, arrived, accepted });
     }
 
-    /// The answer to a peer's pre-vote, which may bring that peer's own answer.
+    /// The answer to a peer's pre-vote, which brings that peer's own answer, or to its poll, which does not.
     pub fn pre_vote(&self, node: u64, theirs: Option<PreVote>) -> PreVote {
-        if let Some(answer) = theirs {
-            self.note(Input::Asked { node, answer });
-            self.news.notify_one();
-        }
+        let Some(answer) = theirs else { return self.lock().answer_poll(self.now()) };
+
+        self.note(Input::Asked { node, answer });
+        self.news.notify_one();
         self.answer()
     }
 

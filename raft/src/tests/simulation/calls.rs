@@ -162,7 +162,7 @@ impl Node {
                 self.drive(Input::Asked { node: call.from, answer: *answer });
                 Reply::PreVote(self.driver.answer(self.now))
             }
-            Question::Watch => Reply::PreVote(self.driver.answer(self.now)),
+            Question::Watch => Reply::PreVote(self.driver.answer_poll(self.now)),
         };
         self.reply(call, reply);
     }

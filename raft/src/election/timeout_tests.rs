@@ -1,0 +1,94 @@
+//! What does, and what does not, start a follower's timeouts anew.
+
+use super::driver::Driver;
+use super::messages::{Action, Input, Now, RaftView, Settings};
+use crate::tests::simulation::{LEASE, X, ms};
+use std::time::Duration;
+
+const LEADER: u64 = 3;
+const TERM: u64 = 5;
+const LOOK: Duration = ms(10);
+
+/// Node 1 of three.
+struct Follower {
+    driver: Driver,
+    view: RaftView,
+    now: Now,
+}
+
+impl Follower {
+    fn new() -> Self {
+        let settings = Settings { me: 1, silence: X, lease: LEASE, campaigns: true, seed: 3 };
+        let view = RaftView {
+            term: TERM,
+            voted_for: LEADER,
+            leader: Some(LEADER),
+            voters: vec![[1, 2, 3].into()],
+            may_vote: true,
+            ..RaftView::default()
+        };
+
+        let mut follower = Self { driver: Driver::new(settings, Now::ZERO), view, now: Now::ZERO };
+        follower.look();
+        follower
+    }
+
+    fn step(&mut self, input: Input) -> Vec<Action> {
+        self.driver.step(self.now, input)
+    }
+
+    fn look(&mut self) -> Vec<Action> {
+        self.now += LOOK;
+        self.step(Input::Look(self.view.clone()))
+    }
+
+    fn hear(&mut self) {
+        self.step(Input::Heard { leader: LEADER, term: TERM, arrived: self.now, accepted: true });
+    }
+
+    /// The silence that it sits out before it asks for pre-votes.
+    fn until_it_asks(&mut self) -> Duration {
+        let looks = (0..1_000).find(|_| matches!(self.look()[..], [Action::Ask { .. }]));
+        LOOK * looks.expect("it never asks")
+    }
+}
+
+#[test]
+fn an_append_after_a_goodbye_earns_no_full_timeout() {
+    let mut follower = Follower::new();
+    follower.step(Input::Gone(LEADER));
+    follower.look();
+    follower.hear();
+
+    assert_eq!(follower.until_it_asks(), LEASE * 2);
+    assert!(follower.driver.answer(follower.now).agrees);
+    assert!(!follower.driver.answer_poll(follower.now).agrees, "the leader may still commit");
+}
+
+#[test]
+fn a_leader_that_comes_back_has_its_full_timeout_once_it_was_heard_for_as_long() {
+    for (heard_for, timeout) in [(ms(0), LEASE * 2), (X - LOOK, LEASE * 2), (X, X)] {
+        let mut follower = Follower::new();
+        assert_eq!(follower.until_it_asks(), X);
+
+        let until = follower.now + heard_for;
+        follower.hear();
+        while follower.now < until {
+            assert_eq!(follower.look(), []);
+            follower.hear();
+        }
+
+        assert_eq!(follower.until_it_asks(), timeout, "heard for {heard_for:?}");
+    }
+}
+
+#[test]
+fn a_follower_that_was_frozen_does_not_blame_the_leader() {
+    let mut follower = Follower::new();
+    follower.now += X * 2;
+    follower.hear();
+    follower.look();
+    follower.hear();
+
+    assert_eq!(follower.until_it_asks(), X);
+}
