@@ -223,13 +223,15 @@ impl Driver {
     }
 
     fn look(&mut self, now: Now, view: RaftView) -> Vec<Action> {
-        let is_late = self.looked.is_some_and(|looked| now.saturating_sub(looked) > LATE);
+        let away = now.saturating_sub(self.looked.unwrap_or(now));
         self.looked = Some(now);
-        if is_late && self.excuses < EXCUSES_MAX {
+        if away > LATE && self.excuses < EXCUSES_MAX {
+            // The silence that this node has witnessed still counts.
             self.excuses += 1;
-            self.heard = now;
-            self.changed = now;
+            self.heard = now.min(self.heard + away);
+            self.changed = now.min(self.changed + away);
         }
+
         // Missed deadlines raise the pace, so a leader that fell silent resumes on an answer, not on a longer timeout.
         let may_lead = self.heartbeats || view.quorum_silence < self.view.quorum_silence;
         self.follow(now, view);

@@ -92,3 +92,16 @@ fn a_follower_that_was_frozen_does_not_blame_the_leader() {
 
     assert_eq!(follower.until_it_asks(), X);
 }
+
+#[test]
+fn a_late_loop_excuses_only_the_time_that_it_missed() {
+    let mut follower = Follower::new();
+    for _ in 0..60 {
+        follower.look();
+    }
+
+    follower.now += ms(200);
+    assert_eq!(follower.look(), []);
+
+    assert_eq!(follower.until_it_asks(), X - LOOK * 60);
+}
