@@ -93,6 +93,8 @@ pub struct Driver {
     rounds: u32,
     asked: Option<Now>,
     answers: BTreeMap<u64, Answered>,
+    /// The highest term in which a peer had given up on finding a leader when this node last stood.
+    spent_term: Option<u64>,
     failures: u32,
     is_retired: bool,
     heartbeats: bool,
@@ -139,6 +141,7 @@ impl Driver {
             rounds: 0,
             asked: None,
             answers: BTreeMap::new(),
+            spent_term: None,
             failures: 0,
             is_retired: false,
             heartbeats: true,
@@ -267,7 +270,13 @@ impl Driver {
             }
             // The vote that this node gave itself.
             None if voted_for == self.settings.me => {}
-            None => self.phase = Phase::Calm,
+            None => {
+                // A candidate that had missed a failed election learns of it from a refusal. No result is to come.
+                if Some(term) <= self.spent_term {
+                    self.time_limit = Duration::ZERO;
+                }
+                self.phase = Phase::Calm;
+            }
         }
     }
 
@@ -435,6 +444,9 @@ impl Driver {
         let until = now + STAND + self.view.pace * 3;
         self.phase = Phase::Standing { until };
         self.wake = Some(until);
+
+        let agreeing = self.answers.values().filter(|said| said.answer.agrees);
+        self.spent_term = agreeing.map(|said| said.answer.term).max();
         self.answers.clear();
         vec![Action::Elect]
     }

@@ -1,7 +1,7 @@
 //! What does, and what does not, start a follower's timeouts anew.
 
 use super::driver::Driver;
-use super::messages::{Action, Input, Now, RaftView, Settings};
+use super::messages::{Action, Input, Now, PreVote, RaftView, Settings};
 use crate::tests::simulation::{LEASE, X, ms};
 use std::time::Duration;
 
@@ -104,4 +104,19 @@ fn a_late_loop_excuses_only_the_time_that_it_missed() {
     assert_eq!(follower.look(), []);
 
     assert_eq!(follower.until_it_asks(), X - LOOK * 60);
+}
+
+#[test]
+fn a_candidate_waits_for_a_rival_but_not_for_an_election_that_has_already_failed() {
+    for (peer_term, waits) in [(TERM, true), (TERM + 1, false)] {
+        let mut follower = Follower::new();
+        follower.until_it_asks();
+
+        let answer = PreVote { agrees: true, term: peer_term, last: None, lease_left_us: 0 };
+        follower.step(Input::Answered { node: 2, asked: follower.now, answer });
+        assert!((0..30).any(|_| follower.look() == [Action::Elect]));
+
+        follower.view = RaftView { term: TERM + 1, voted_for: 2, leader: None, ..follower.view };
+        assert_eq!(follower.until_it_asks() > LOOK, waits, "the peer was in term {peer_term}");
+    }
 }
