@@ -98,6 +98,12 @@ pub async fn place_leader(cluster: Cluster) {
 }
 
 impl Cluster {
+    /// Whether this node leads and reaches a quorum. After a cut in both directions, the others need as long to find a
+    /// way to it as it needed to find one to them.
+    fn expects_calls(&self) -> bool {
+        self.leadership_in_raft() == Leadership::This && !self.liveness.elections.lacks_quorum()
+    }
+
     /// Whether no quorum calls this leader, although enough voters are up to elect another.
     fn is_unreachable_leader(&self, led_for: Duration) -> bool {
         let links = &self.peers.links;
@@ -120,7 +126,7 @@ pub async fn resign_if_unreachable(cluster: Cluster) {
     loop {
         // Silence is no event: it can only be looked for.
         tokio::time::sleep(LISTEN_EVERY).await;
-        if cluster.leadership_in_raft() != Leadership::This {
+        if !cluster.expects_calls() {
             led_since = Instant::now();
         } else if cluster.is_unreachable_leader(led_since.elapsed()) {
             tracing::error!(
