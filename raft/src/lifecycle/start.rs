@@ -49,6 +49,9 @@ use tokio::sync::watch;
 /// Log entries kept behind a snapshot, so that a follower that lags a little needs no snapshot.
 const LOG_KEPT_BEHIND_SNAPSHOT: u64 = 1_000;
 
+/// The fewest log entries that are purged at once.
+const PURGE_BATCH: u64 = 256;
+
 /// Snapshot bytes per call between nodes.
 const SNAPSHOT_CHUNK_BYTES: u64 = 1024 * 1024;
 
@@ -195,8 +198,9 @@ fn raft_config(timing: &Timing, snapshot_every: u64) -> Result<Config, Error> {
         replication_lag_threshold: snapshot_every.saturating_mul(2),
         snapshot_policy: SnapshotPolicy::LogsSinceLast(snapshot_every),
         snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES,
-        max_in_snapshot_log_to_keep: LOG_KEPT_BEHIND_SNAPSHOT,
-        purge_batch_size: 256,
+        // Frequent snapshots are meant to keep the log short.
+        max_in_snapshot_log_to_keep: LOG_KEPT_BEHIND_SNAPSHOT.min(snapshot_every.saturating_mul(5)),
+        purge_batch_size: PURGE_BATCH.min(snapshot_every.saturating_mul(2)),
         ..Config::default()
     };
     config.validate().context("raft timers")

@@ -101,17 +101,17 @@ async fn after_a_restart_of_all_the_newest_root_repeats_and_others_are_refused()
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
-    let mut lab = Lab::steady(3, 200).await;
+    let mut lab = Lab::steady(3, 20).await;
     let leader = lab.leader().await;
     let behind = [1, 2, 3].into_iter().find(|id| *id != leader).unwrap();
     lab.stop(behind).await;
     // A disk warning does not prevent fetching the rows.
     lab.disks.insert(behind, support::disk_at(Arc::new(AtomicU64::new(90))));
-    // Far enough that the log behind the snapshot (1,000 entries are kept) is purged.
-    for target in 1..=1_800 {
+    // Far enough that the log behind the snapshot (100 entries are kept) is purged.
+    for target in 1..=240 {
         assert!(sign(lab.cluster(leader), &attestation(0, target, 1)).await.is_ok());
     }
-    let covered = async || lab.cluster(leader).status().snapshot_index.is_some_and(|index| index > 1_400);
+    let covered = async || lab.cluster(leader).status().snapshot_index.is_some_and(|index| index > 200);
     until("a snapshot of most of it", covered).await;
     lab.start(behind).await;
     lab.cluster(behind).barrier(DEADLINE).await.unwrap();
@@ -121,12 +121,12 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
         (status.applied_index, status.digest)
     };
     until("one applied index and one digest", async || standing(behind) == standing(leader)).await;
-    assert!(refused(&sign(lab.cluster(behind), &attestation(0, 1_800, 2)).await));
+    assert!(refused(&sign(lab.cluster(behind), &attestation(0, 240, 2)).await));
     // The entries that the snapshot replaced left no rows there; the members supply them.
     assert_eq!(lab.cluster(leader).recorded_since().unwrap(), 0);
     until("its rows", async || lab.cluster(behind).recorded_since().unwrap() == 0).await;
     let rows = |id: u64| lab.cluster(id).recorded_after(0, 10_000).unwrap();
-    assert!(rows(leader).len() >= 1_800);
+    assert!(rows(leader).len() >= 240);
     assert_eq!(rows(behind), rows(leader), "each once, in order");
     assert!(lab.nodes.values().all(|node| node.fatal.lock().unwrap().is_empty()));
 }

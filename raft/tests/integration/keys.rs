@@ -223,7 +223,7 @@ async fn more_callers_than_a_member_lets_wait_all_settle_in_the_end() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn a_snapshot_installed_over_a_deletion_takes_the_key_away() {
-    let mut lab = Lab::steady(3, 200).await;
+    let mut lab = Lab::steady(3, 20).await;
     propose(&lab, 1, import(OTHER)).await;
     lab.all_settled(1, &[1, 2, 3]).await;
     let behind = lab.follower().await;
@@ -231,11 +231,11 @@ async fn a_snapshot_installed_over_a_deletion_takes_the_key_away() {
     lab.stop(behind).await;
     let leader = lab.leader().await;
     delete(&lab, leader, OTHER).await;
-    // Far enough that the log behind the snapshot (1,000 entries are kept) is purged.
-    for target in 1..=1_800 {
+    // Far enough that the log behind the snapshot (100 entries are kept) is purged.
+    for target in 1..=240 {
         assert!(sign(lab.cluster(leader), &attestation(0, target, 1)).await.is_ok());
     }
-    let covered = async || lab.cluster(leader).status().snapshot_index.is_some_and(|index| index > 1_400);
+    let covered = async || lab.cluster(leader).status().snapshot_index.is_some_and(|index| index > 200);
     until("a snapshot of most of it", covered).await;
     lab.start(behind).await;
     lab.cluster(behind).barrier(DEADLINE).await.unwrap();

@@ -258,15 +258,15 @@ async fn every_node_is_told_of_policy_and_tokens_and_again_after_a_restart() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 #[ignore = "slow"]
 async fn a_node_that_was_down_learns_the_policy_by_snapshot_before_it_serves() {
-    let mut lab = Lab::steady(3, 200).await;
+    let mut lab = Lab::steady(3, 20).await;
     set(lab.cluster(1), &policy(ONE)).await;
     lab.cluster(1).settle(DEADLINE).await.unwrap();
     let behind = lab.follower().await;
     lab.stop(behind).await;
     let leader = lab.leader().await;
     set(lab.cluster(leader), &policy(TWO)).await;
-    // Far enough that the log behind the snapshot (1,000 entries are kept) is purged.
-    for target in 1..=1_800 {
+    // Far enough that the log behind the snapshot (100 entries are kept) is purged.
+    for target in 1..=240 {
         assert!(ask(lab.cluster(leader), "two", &attestation(0, target, 1)).await.is_ok());
     }
     lab.start(behind).await;

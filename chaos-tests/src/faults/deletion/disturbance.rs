@@ -37,11 +37,11 @@ const HICCUP: Duration = Duration::from_millis(350);
 const BURST: usize = 200;
 
 /// Entries between snapshots in a run with [`Disturbance::Snapshot`]; see [`crate::scenario::Scenario::overlay`].
-pub const SNAPSHOT_EVERY: u64 = 100;
+pub const SNAPSHOT_EVERY: u64 = 40;
 
-/// The most log entries behind a snapshot: 1,000 are kept, and the rest is purged in batches of 256. A follower that
-/// lags further gets the snapshot.
-const KEPT_BEHIND_SNAPSHOT: u64 = 1_256;
+/// The most log entries behind a snapshot: five intervals are kept, and the rest is purged two at a time. A follower
+/// that lags further gets the snapshot.
+const KEPT_BEHIND_SNAPSHOT: u64 = 7 * SNAPSHOT_EVERY;
 
 /// Clients that make the log grow; entries are committed two at a time, so more would only make them larger.
 const WRITERS: usize = 12;
