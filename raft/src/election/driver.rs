@@ -419,7 +419,9 @@ impl Driver {
         };
         let agreeing: Vec<_> = self.answers.iter().filter(|(node, said)| counts(node, said)).collect();
         let own = (self.view.last, self.view.term, self.settings.me);
-        let is_best = agreeing.iter().all(|(node, said)| (said.answer.last, said.answer.term, **node) < own);
+        // A leader without a quorum agrees, and has the longest log, but does not stand.
+        let mut rivals = agreeing.iter().filter(|(node, _)| self.view.leader != Some(**node));
+        let is_best = rivals.all(|(node, said)| (said.answer.last, said.answer.term, **node) < own);
         // openraft grants a vote only to a log that ends no earlier than the voter's.
         let mut willing: Vec<(Now, u64)> = agreeing
             .iter()

@@ -120,3 +120,14 @@ fn a_candidate_waits_for_a_rival_but_not_for_an_election_that_has_already_failed
         assert_eq!(follower.until_it_asks() > LOOK, waits, "the peer was in term {peer_term}");
     }
 }
+
+#[test]
+fn nobody_defers_to_the_leader_that_is_to_be_replaced() {
+    let mut follower = Follower::new();
+    follower.until_it_asks();
+
+    let answer = PreVote { agrees: true, term: TERM, last: None, lease_left_us: 0 };
+    follower.step(Input::Answered { node: LEADER, asked: follower.now, answer });
+
+    assert!((0..3).any(|_| follower.look() == [Action::Elect]));
+}
