@@ -47,6 +47,9 @@ const SETTLE: Duration = Duration::from_millis(20);
 /// Answers to older pre-votes are ignored.
 const FRESH: Duration = Duration::from_millis(300);
 
+/// The longest that distance can delay an answer: two links between continents, joined by a tunnel.
+const ROUND_TRIP_MAX: Duration = Duration::from_millis(600);
+
 /// Head start for a better candidate: one round of pre-votes and an election.
 const DEFER: Duration = Duration::from_millis(120);
 
@@ -415,7 +418,9 @@ impl Driver {
     fn chance(&self, now: Now) -> Option<Chance> {
         let is_voter = |node: &u64| self.view.voters.iter().any(|set| set.contains(node));
         let counts = |node: &u64, said: &Answered| {
-            said.answer.agrees && is_voter(node) && now.saturating_sub(said.asked) <= FRESH + self.view.pace * 2
+            // The nearest quorum may be the one that was just lost.
+            let pace = self.view.pace.max(said.received.saturating_sub(said.asked).min(ROUND_TRIP_MAX) / 2);
+            said.answer.agrees && is_voter(node) && now.saturating_sub(said.asked) <= FRESH + pace * 2
         };
         let agreeing: Vec<_> = self.answers.iter().filter(|(node, said)| counts(node, said)).collect();
         let own = (self.view.last, self.view.term, self.settings.me);

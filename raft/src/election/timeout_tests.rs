@@ -131,3 +131,20 @@ fn nobody_defers_to_the_leader_that_is_to_be_replaced() {
 
     assert!((0..3).any(|_| follower.look() == [Action::Elect]));
 }
+
+#[test]
+fn a_distant_voter_counts_although_the_nearest_quorum_was_near() {
+    for (round_trip, counts) in [(ms(540), true), (ms(1_200), false)] {
+        let mut follower = Follower::new();
+        follower.until_it_asks();
+
+        let asked = follower.now;
+        while follower.now < asked + round_trip {
+            follower.look();
+        }
+
+        let answer = PreVote { agrees: true, term: TERM, last: None, lease_left_us: 0 };
+        let actions = follower.step(Input::Answered { node: LEADER, asked, answer });
+        assert_eq!(actions == [Action::Elect], counts, "{round_trip:?}");
+    }
+}
