@@ -122,6 +122,8 @@ async fn a_node_behind_the_purged_log_catches_up_by_snapshot() {
     };
     until("one applied index and one digest", async || standing(behind) == standing(leader)).await;
     assert!(refused(&sign(lab.cluster(behind), &attestation(0, 240, 2)).await));
+    // The refusal is a row too, and is answered before a follower has applied it.
+    lab.cluster(behind).barrier(DEADLINE).await.unwrap();
     // The entries that the snapshot replaced left no rows there; the members supply them.
     assert_eq!(lab.cluster(leader).recorded_since().unwrap(), 0);
     until("its rows", async || lab.cluster(behind).recorded_since().unwrap() == 0).await;
