@@ -62,6 +62,11 @@ impl Cluster {
 
     /// Like [`Cluster::confirm_commit_index`], but shared among concurrent callers, local and remote.
     pub(crate) async fn confirm_together(&self) -> Result<Option<u64>, Failure> {
+        if self.liveness.elections.lacks_quorum() {
+            // The confirmations are appends, and would keep the voters from electing another leader.
+            return Err(Failure::NotLeader { node: self.node_id() });
+        }
+
         let confirm = async {
             // openraft waits for a quorum for ever.
             let confirmed = tokio::time::timeout(BARRIER_TRY, self.confirm_commit_index()).await;
