@@ -194,6 +194,13 @@ impl Driver {
         self.called.is_some_and(|called| now <= called + self.settings.silence)
     }
 
+    /// How long an append of `node` must wait. Just after this node has given up on its leader, a late append would make
+    /// it refuse the vote that its pre-vote has promised.
+    pub fn append_delay(&self, now: Now, node: u64) -> Duration {
+        let suspected = self.suspected.filter(|_| self.view.leader == Some(node) && self.suspects(now));
+        suspected.map_or(Duration::ZERO, |since| (since + STAND).saturating_sub(now))
+    }
+
     /// Answers a peer's pre-vote.
     pub fn answer(&self, now: Now) -> PreVote {
         self.answer_with(now, self.suspects(now) || self.doubts() || self.has_relapsed(now))

@@ -151,6 +151,14 @@ impl Elections {
         }
     }
 
+    /// Delays an append of a leader that this node has just given up on, so that an election can finish first.
+    pub async fn outwait_election(&self, sender: u64) {
+        let delay = self.lock().append_delay(self.now(), sender);
+        if !delay.is_zero() {
+            tokio::time::sleep(delay).await;
+        }
+    }
+
     pub(super) fn answer(&self) -> PreVote {
         self.lock().answer(self.now())
     }

@@ -148,3 +148,15 @@ fn a_distant_voter_counts_although_the_nearest_quorum_was_near() {
         assert_eq!(actions == [Action::Elect], counts, "{round_trip:?}");
     }
 }
+
+#[test]
+fn appends_of_a_suspected_leader_wait_for_one_election_at_most() {
+    let mut follower = Follower::new();
+    assert_eq!(follower.driver.append_delay(follower.now, LEADER), ms(0));
+
+    follower.until_it_asks();
+    let delay = |after, node| follower.driver.append_delay(follower.now + ms(after), node);
+
+    assert_eq!([delay(0, LEADER), delay(200, LEADER), delay(300, LEADER)], [ms(300), ms(100), ms(0)]);
+    assert_eq!(delay(0, 2), ms(0), "a successor does not wait");
+}

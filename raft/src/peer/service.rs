@@ -124,6 +124,8 @@ impl PeerService {
         if path == wire::VOTE {
             // Before the rejoin guard is checked, because it may close during the wait.
             self.cluster.liveness.elections.outwait_lease().await;
+        } else if path == wire::APPEND {
+            self.cluster.liveness.elections.outwait_election(from.node).await;
         }
         match self.cluster.rejoin_waits_for() {
             Some(reason) if wire::is_raft(path) => Err(self.refused(name, Refusal::Starting(reason))),
