@@ -12,20 +12,21 @@ use std::path::Path;
 const LAYERS: &[(&str, u8, &[&str])] = &[
     ("testkit", 0, &[]),
     ("base", 0, &[]),
-    ("rules", 0, &[]),
-    ("net", 1, &["base"]),
+    ("safety", 0, &[]),
+    ("rules", 1, &["safety"]),
+    ("net", 2, &["base"]),
     ("crypto", 0, &[]),
-    ("keys", 1, &["base", "rules", "crypto"]),
-    ("keyholder", 2, &["base", "rules", "keys"]),
-    ("storage", 1, &["base", "rules"]),
-    ("raft", 2, &["base", "rules", "net", "storage"]),
-    ("api", 3, &["base", "rules", "net", "keys", "raft"]),
-    ("node", 4, &["base", "rules", "net", "keys", "keyholder", "storage", "raft", "api"]),
-    ("connect", 2, &["base", "rules", "net"]),
-    ("devnet", 5, &["base", "rules", "net", "keys", "storage", "api", "node"]),
-    ("cli", 6, &["base", "rules", "net", "keys", "keyholder", "storage", "raft", "api", "node", "connect", "devnet"]),
+    ("keys", 2, &["base", "rules", "crypto"]),
+    ("keyholder", 3, &["base", "rules", "keys"]),
+    ("storage", 2, &["base", "rules"]),
+    ("raft", 3, &["base", "safety", "rules", "net", "storage"]),
+    ("api", 4, &["base", "rules", "net", "keys", "raft"]),
+    ("node", 5, &["base", "rules", "net", "keys", "keyholder", "storage", "raft", "api"]),
+    ("connect", 3, &["base", "rules", "net"]),
+    ("devnet", 6, &["base", "rules", "net", "keys", "storage", "api", "node"]),
+    ("cli", 7, &["base", "rules", "net", "keys", "keyholder", "storage", "raft", "api", "node", "connect", "devnet"]),
     // The oracle stands outside the cluster and reads only what it answers.
-    ("chaos-tests", 6, &["testkit", "base", "rules", "net", "keys"]),
+    ("chaos-tests", 7, &["testkit", "base", "rules", "net", "keys"]),
 ];
 
 /// Heavy dependency and the crates that may name it, in tests too.
@@ -60,8 +61,9 @@ const OWNERS: &[(&str, &[&str])] = &[
 /// metrics.
 const ASSEMBLY: &[(&str, &str)] = &[("tracing-subscriber", "node"), ("metrics-exporter-prometheus", "net")];
 
-/// The dependencies that `rules` may have besides data types: no I/O, clock, randomness, logging or async.
+/// The dependencies that `rules` and `safety` may have besides data types: no I/O, clock, randomness, logging or async.
 const PURE: &[&str] = &[
+    "consigner-safety",
     "hex",
     "rmp-serde",
     "serde",
@@ -167,9 +169,11 @@ fn logging_and_the_exporter_belong_to_the_assembly() {
 fn rules_depend_on_nothing_that_acts() {
     let metadata = metadata();
     let crates = crates(&metadata);
-    let normal = crates["rules"].dependencies.iter().filter(|dependency| dependency.kind == DependencyKind::Normal);
-    for dependency in normal {
-        assert!(PURE.contains(&dependency.name.as_str()), "rules names {}: is it pure?", dependency.name);
+    for name in ["rules", "safety"] {
+        let normal = crates[name].dependencies.iter().filter(|dependency| dependency.kind == DependencyKind::Normal);
+        for dependency in normal {
+            assert!(PURE.contains(&dependency.name.as_str()), "{name} names {}: is it pure?", dependency.name);
+        }
     }
 }
 

@@ -35,7 +35,6 @@ mod options;
 mod outbox;
 mod peer;
 mod proposals;
-mod quorum;
 mod rejoin;
 pub mod restore;
 mod same_network;

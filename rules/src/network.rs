@@ -3,7 +3,6 @@
 //! An unknown genesis validators root or genesis time is `None`, never guessed.
 
 mod builtin;
-mod clock;
 mod config;
 mod fork;
 mod numbers;
@@ -13,8 +12,8 @@ mod spec;
 mod tests;
 
 use crate::primitives::{Epoch, Root, Slot};
-use clock::SlotClock;
 pub use config::NetworkError;
+pub use consigner_safety::clock::SlotClock;
 pub use fork::{Fork, ForkEntry, Version};
 pub use preset::Preset;
 pub use spec::{NetworkSpec, OtherNetwork};

@@ -17,7 +17,7 @@ use consigner_base::error::{Context as _, Result};
 use consigner_base::time::format_ms;
 use consigner_raft::restore;
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
-use consigner_rules::interchange::{Interchange, add_change, add_history};
+use consigner_rules::interchange::{Interchange, add_change, add_history, for_other_signers};
 use consigner_rules::{Change, PublicKey, Root};
 use serde_json::json;
 use std::collections::BTreeSet;
@@ -147,7 +147,7 @@ impl Export {
             attestation: history.attestation.filter(is_news),
         };
         self.known.add_history(&missing);
-        self.count += add_history(&mut self.waiting, &missing.for_other_signers());
+        self.count += add_history(&mut self.waiting, &for_other_signers(missing));
         if self.count > GATHERED_MAX { self.write() } else { Ok(()) }
     }
 

@@ -10,8 +10,8 @@
 
 use super::messages::{Action, Input, Now, PreVote, RaftView, Settings};
 use crate::consensus::runtime::CALL_TIMEOUT_MAX;
-use crate::quorum::is_quorum;
 use consigner_base::backoff::Backoff;
+use consigner_safety::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 

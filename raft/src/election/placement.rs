@@ -3,8 +3,8 @@
 
 use crate::clock;
 use crate::cluster::Cluster;
-use crate::quorum::{distance, is_quorum};
 use crate::types::{Leadership, NodeStatus};
+use consigner_safety::quorum::{distance, is_quorum};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;

@@ -228,7 +228,7 @@ impl Cluster {
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
         let both = BTreeSet::from([self.node_id(), other]);
-        crate::quorum::is_quorum(now.membership_config.membership().get_joint_config(), &both)
+        consigner_safety::quorum::is_quorum(now.membership_config.membership().get_joint_config(), &both)
     }
 
     fn successors(&self, to: Option<u64>) -> Result<Vec<Successor>, TransferError> {

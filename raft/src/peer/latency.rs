@@ -5,7 +5,7 @@
 use crate::consensus::raft_types::Metrics;
 use crate::consensus::runtime::CALL_TIMEOUT_MAX;
 use crate::peer::wire;
-use crate::quorum::distance;
+use consigner_safety::quorum::distance;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;

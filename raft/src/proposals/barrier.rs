@@ -3,9 +3,9 @@
 use crate::cluster::Cluster;
 use crate::peer::latency::Work;
 use crate::peer::wire::{self, Failure, Voted};
-use crate::quorum::is_quorum;
 use crate::types::{Leadership, Unavailable};
 use consigner_base::error::one_line;
+use consigner_safety::quorum::is_quorum;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeSet;

@@ -7,7 +7,7 @@
 use super::acked::AckedPositions;
 use crate::clock::Instant;
 use crate::election::messages::PreVote;
-use crate::quorum::is_quorum;
+use consigner_safety::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
 use std::time::Duration;

@@ -114,7 +114,7 @@ impl RejoinGuard {
         self.news.notify_one();
     }
 
-    /// Opens it, unless it is closed for good. See [`super::admission::Admission::Enter`] for `reach`.
+    /// Opens it, unless it is closed for good. See [`consigner_safety::admission::Admission::Enter`] for `reach`.
     pub fn open(&self, reach: Option<LogPosition>) {
         let mut waiting = self.lock();
         if waiting.expelled.is_none() {

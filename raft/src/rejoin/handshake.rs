@@ -4,7 +4,6 @@
 //! start in the second round. Members that were down are greeted when they return. No leader is needed.
 
 use super::acked::Behind;
-use super::admission::{Admission, Holdings, Responses, judge};
 use super::quorum::RejoinQuorum;
 use super::round::{HelloAnswer, Round, is_apart, unsure};
 use crate::clock;
@@ -18,6 +17,7 @@ use crate::types::{Election, Member};
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
+use consigner_safety::admission::{Admission, Holdings, Responses, judge};
 use consigner_storage::{Boot, LogPosition};
 use http::StatusCode;
 use std::collections::BTreeSet;

@@ -5,7 +5,7 @@
 //!   a member       -> refuses: another disk, an older start, a copy, a position below what was acknowledged
 //!                  -> admits: remembers the start on its disk, and answers with the starts that it knows
 //! a quorum with this node has admitted it, and no member that answers has refused
-//!   -> one of them holds every committed record, or all voters were heard -> the guard opens ([`admission`])
+//!   -> one of them holds every committed record, or all voters were heard -> the guard opens
 //!   -> nobody can know -> after a while the guard opens, and every history is raised first ([`crate::due_floor`])
 //! ```
 //! Until then this node grants no vote, does not stand, and takes no append or snapshot. A refused node stops with the
@@ -15,7 +15,6 @@
 //! are for that.
 
 pub mod acked;
-pub mod admission;
 pub mod completeness;
 mod greet;
 pub mod guard;

@@ -1,12 +1,12 @@
 //! Evaluates one round of the join handshake, and describes it to the operator.
 
-use super::admission::Holdings;
 use crate::clock;
 use crate::consensus::raft_types::Vote;
 use crate::due_floor::CLOCKS_APART_MAX;
 use crate::rejoin::acked::Behind;
-use crate::rejoin::admission::Responses;
 use crate::rejoin::guard::RejoinGuard;
+use consigner_safety::admission::Holdings;
+use consigner_safety::admission::Responses;
 use consigner_storage::LogPosition;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;

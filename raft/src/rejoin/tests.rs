@@ -58,7 +58,7 @@ fn while_the_membership_changes_both_sets_must_vouch() {
 
 #[test]
 fn nobody_is_asked_before_a_first_membership_and_by_a_single_voter() {
-    assert!(RejoinQuorum::default().is_empty() && lets_in(&RejoinQuorum::default(), &[]));
+    assert!(RejoinQuorum::default().is_empty() && !lets_in(&RejoinQuorum::default(), &[]));
     let alone = rejoin_quorum(1, &[&[1]], &[2]);
     assert!(!alone.is_empty() && lets_in(&alone, &[]));
 }

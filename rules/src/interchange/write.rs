@@ -41,32 +41,29 @@ impl Interchange {
     }
 }
 
-impl HistoryImport {
-    /// Adapts the file to other signers' importers. For a validator with anything signed or raised here, a newest block
-    /// or vote whose root is unknown moves one slot or epoch later.
-    ///
-    /// The original signer holds those records with their roots. Web3Signer cannot store a second record for the same
-    /// slot or target, and then imports nothing for the validator. Nimbus rejects a file whose greatest source equals
-    /// its greatest target.
-    #[must_use]
-    pub fn for_other_signers(mut self) -> Self {
-        let is_from_here = |votes: ImportedAttestation| {
-            votes.at_max_target.is_some() || votes.max_source_epoch >= votes.max_target_epoch
-        };
-        let has_block = self.block.is_some_and(|block| block.signing_root.is_some());
-        if !has_block && !self.attestation.is_some_and(is_from_here) {
-            return self;
-        }
-        if let Some(block) = self.block.as_mut().filter(|_| !has_block) {
-            block.slot = block.slot.saturating_add(1);
-        }
-        let is_unknown = |votes: &&mut ImportedAttestation| covering_attestation(votes).signing_root.is_none();
-        if let Some(votes) = self.attestation.as_mut().filter(is_unknown) {
-            votes.max_target_epoch = votes.max_target_epoch.max(votes.max_source_epoch).saturating_add(1);
-            votes.at_max_target = None;
-        }
-        self
+/// Adapts the file to other signers' importers. For a validator with anything signed or raised here, a newest block
+/// or vote whose root is unknown moves one slot or epoch later.
+///
+/// The original signer holds those records with their roots. Web3Signer cannot store a second record for the same
+/// slot or target, and then imports nothing for the validator. Nimbus rejects a file whose greatest source equals
+/// its greatest target.
+#[must_use]
+pub fn for_other_signers(mut history: HistoryImport) -> HistoryImport {
+    let is_from_here =
+        |votes: ImportedAttestation| votes.at_max_target.is_some() || votes.max_source_epoch >= votes.max_target_epoch;
+    let has_block = history.block.is_some_and(|block| block.signing_root.is_some());
+    if !has_block && !history.attestation.is_some_and(is_from_here) {
+        return history;
     }
+    if let Some(block) = history.block.as_mut().filter(|_| !has_block) {
+        block.slot = block.slot.saturating_add(1);
+    }
+    let is_unknown = |votes: &&mut ImportedAttestation| covering_attestation(votes).signing_root.is_none();
+    if let Some(votes) = history.attestation.as_mut().filter(is_unknown) {
+        votes.max_target_epoch = votes.max_target_epoch.max(votes.max_source_epoch).saturating_add(1);
+        votes.at_max_target = None;
+    }
+    history
 }
 
 const fn newest_block(block: &ImportedBlock) -> SignedBlock {

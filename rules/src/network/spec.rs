@@ -1,6 +1,6 @@
 //! The network parameters that all members of a cluster must agree on, and their comparison.
 
-use super::clock::SlotClock;
+use super::SlotClock;
 use super::{Fork, Network};
 use crate::primitives::{ClusterIdentity, Epoch};
 use serde::{Deserialize, Serialize};

@@ -2,6 +2,7 @@
 //! signed before.
 
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
+use consigner_rules::interchange::for_other_signers;
 use consigner_rules::interchange::{Interchange, Records, SignedAttestation};
 use consigner_rules::{PublicKey, Root};
 use std::collections::BTreeMap;
@@ -114,7 +115,7 @@ fn before(history: &HistoryImport) -> Known {
 #[test]
 fn every_importer_knows_afterwards_what_was_signed() {
     for history in histories() {
-        let file = Interchange::minimal(CHAIN, [history.clone().for_other_signers()]);
+        let file = Interchange::minimal(CHAIN, [for_other_signers(history.clone())]);
         let read = Interchange::parse(file.to_json()).unwrap();
         let Some(records) = read.validators().get(&KEY) else {
             assert_eq!((history.block, history.attestation), (None, None));
@@ -141,6 +142,6 @@ fn what_only_passed_through_leaves_as_it_came() {
             || history
                 .attestation
                 .is_some_and(|votes| votes.at_max_target.is_some() || votes.max_source_epoch >= votes.max_target_epoch);
-        assert!(is_known || history.clone().for_other_signers() == history, "{history:?}");
+        assert!(is_known || for_other_signers(history.clone()) == history, "{history:?}");
     }
 }

@@ -7,18 +7,7 @@
 //! Integers are little-endian, and the payload is opaque. Decoding checks every byte.
 
 use bytes::Bytes;
-use serde::{Deserialize, Serialize};
-
-/// An entry's position in Raft's order: the leader's term and id, then the index.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
-pub struct LogPosition {
-    /// Term of the leader that proposed the entry.
-    pub term: u64,
-    /// That leader's node id.
-    pub node: u64,
-    /// Index of the entry; the first is 0.
-    pub index: u64,
-}
+pub use consigner_rules::primitives::LogPosition;
 
 /// One operation, stored in the order of the calls.
 #[derive(Clone, PartialEq, Eq, Debug)]

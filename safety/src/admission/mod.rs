@@ -3,7 +3,8 @@
 //! A disk that was rolled back looks like one that was merely stopped at that moment. Only other nodes can tell, and
 //! only those that were neither down nor rolled back themselves.
 
-use consigner_storage::LogPosition;
+use crate::primitives::LogPosition;
+use crate::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// What a voter's disk holds.
@@ -11,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct Holdings {
     /// The end of its log.
     pub last: Option<LogPosition>,
-    /// Whether it has run without a break and holds every record that was agreed: see [`super::completeness`].
+    /// Whether it has run without a break and holds every record that was agreed.
     pub is_complete: bool,
     /// Whether records may be lost, and the histories are not raised yet.
     pub is_floor_due: bool,
@@ -45,14 +46,17 @@ pub enum Admission {
     /// Too few answer, or somebody objects.
     Wait,
     /// It may vote, but until its own log reaches `reach`, only for logs that do: it may have lost earlier entries.
-    Enter { reach: Option<LogPosition> },
+    Enter {
+        /// The newest position that another voter reported.
+        reach: Option<LogPosition>,
+    },
     /// A quorum answers, and nobody in it can know whether it holds every agreed record.
     Unknown,
 }
 
 /// Whether `others` and `me` are a majority of every set of voters.
 pub fn is_quorum_with(configs: &[BTreeSet<u64>], me: u64, others: &BTreeSet<u64>) -> bool {
-    configs.iter().all(|voters| voters.iter().filter(|id| **id == me || others.contains(id)).count() > voters.len() / 2)
+    is_quorum(configs, &others.iter().copied().chain([me]).collect())
 }
 
 /// Judges the start of node `me`. `configs` are the sets of voters that decide; more than one while they change.
@@ -74,5 +78,4 @@ pub fn judge(configs: &[BTreeSet<u64>], me: u64, heard: &Responses) -> Admission
 }
 
 #[cfg(test)]
-#[path = "admission_tests.rs"]
 mod tests;

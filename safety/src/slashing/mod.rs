@@ -236,7 +236,7 @@ pub struct HighWatermark {
     pub slot: Slot,
 }
 
-/// The decision on one [`SignIntent`], echoing the committed record. Permits for agreed duties come only from this.
+/// The decision on one intent, echoing the committed record. Permits for agreed duties come only from this.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Verdict {
     /// The request that is answered.

@@ -3,7 +3,6 @@
 #![allow(clippy::unwrap_used, clippy::expect_used, clippy::panic, reason = "tests")]
 
 use super::*;
-use crate::command::{ImportedAttestation, ImportedBlock};
 use crate::primitives::PublicKey;
 
 const A: Root = Root([0xaa; 32]);

@@ -1,5 +1,7 @@
 //! One record was committed. Tries every way for disks to lose it, every order of starts, and any silent voters.
 
+#![allow(clippy::unwrap_used, reason = "tests")]
+
 use super::*;
 use std::ops::AddAssign;
 

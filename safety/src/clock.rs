@@ -4,7 +4,7 @@ use crate::primitives::{Epoch, Slot};
 
 /// The clock of a chain whose slots all have the same length. Times are milliseconds since the Unix epoch.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct SlotClock {
+pub struct SlotClock {
     genesis_ms: u64,
     slot_duration_ms: u64,
     slots_per_epoch: u64,
@@ -12,22 +12,23 @@ pub(super) struct SlotClock {
 
 impl SlotClock {
     /// Returns `None` if slots or epochs have no length.
-    pub(super) fn new(genesis_seconds: u64, slot_duration_ms: u64, slots_per_epoch: u64) -> Option<Self> {
+    pub fn new(genesis_seconds: u64, slot_duration_ms: u64, slots_per_epoch: u64) -> Option<Self> {
         let genesis_ms = genesis_seconds.saturating_mul(1000);
         (slot_duration_ms > 0 && slots_per_epoch > 0).then_some(Self { genesis_ms, slot_duration_ms, slots_per_epoch })
     }
 
     /// Any time before genesis is in slot 0.
-    pub(super) const fn slot_at(self, unix_ms: u64) -> Slot {
+    pub const fn slot_at(self, unix_ms: u64) -> Slot {
         unix_ms.saturating_sub(self.genesis_ms) / self.slot_duration_ms
     }
 
-    pub(super) const fn epoch_at(self, unix_ms: u64) -> Epoch {
+    /// Any time before genesis is in epoch 0.
+    pub const fn epoch_at(self, unix_ms: u64) -> Epoch {
         self.slot_at(unix_ms) / self.slots_per_epoch
     }
 
     /// Saturates at `u64::MAX`.
-    pub(super) const fn epoch_start_ms(self, epoch: Epoch) -> u64 {
+    pub const fn epoch_start_ms(self, epoch: Epoch) -> u64 {
         let first_slot = epoch.saturating_mul(self.slots_per_epoch);
         self.genesis_ms.saturating_add(first_slot.saturating_mul(self.slot_duration_ms))
     }

@@ -171,6 +171,17 @@ impl RequestId {
     }
 }
 
+/// An entry's position in Raft's order: the leader's term and id, then the index.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Serialize, Deserialize)]
+pub struct LogPosition {
+    /// Term of the leader that proposed the entry.
+    pub term: u64,
+    /// That leader's node id.
+    pub node: u64,
+    /// Index of the entry; the first is 0.
+    pub index: u64,
+}
+
 /// A cluster's identity, fixed at initialisation.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterIdentity {

@@ -1,0 +1,9 @@
+//! The decisions that keep a validator from signing twice. docs/SAFETY.md gives the argument and the reading order.
+//!
+//! The crate has no I/O, clocks, locks or async code: times and messages are arguments.
+
+pub mod admission;
+pub mod clock;
+pub mod primitives;
+pub mod quorum;
+pub mod slashing;
