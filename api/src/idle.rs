@@ -4,7 +4,7 @@ use crate::app::App;
 use crate::cached::Cached;
 use crate::wire::{IdleReason, IdleReport, IdleValidator, Validators};
 use consigner_base::time::{format_ms, now_ms};
-use consigner_rules::slashing::AttestationMark;
+use consigner_rules::slashing::{AttestationMark, FloorCause};
 use consigner_rules::{Epoch, Network, PublicKey, State};
 use metrics::{describe_gauge, gauge};
 use std::time::Instant;
@@ -55,7 +55,15 @@ impl IdleWindow {
 /// The attestation record of every key that the cluster holds. Deleted keys are not expected to sign.
 fn marks(state: &State) -> impl Iterator<Item = (PublicKey, Option<AttestationMark>)> {
     let held = state.validators().filter(|(_, validator)| validator.key.is_some());
-    held.map(|(pubkey, validator)| (*pubkey, validator.history.attestation))
+    // An import or a restore starts the count anew. An outage must not hide the validators that had stopped.
+    let restored = state.timeline().floor().filter(|floor| floor.cause == FloorCause::Resume);
+    held.map(move |(pubkey, validator)| {
+        let mut history = validator.history;
+        for floor in validator.floor.into_iter().chain(restored) {
+            history.merge(&floor.marks.as_import(*pubkey));
+        }
+        (*pubkey, history.attestation)
+    })
 }
 
 /// `None` for an epoch that is too far away to have one.

@@ -15,9 +15,14 @@ use consigner_base::time::now_ms;
 use consigner_rules::interchange::{Interchange, InterchangeError};
 use consigner_rules::policy::{self, AdminVerb};
 use consigner_rules::slashing::History;
-use consigner_rules::{HistoryImport, PublicKey, Root, State};
+use consigner_rules::state::Validator;
+use consigner_rules::{Epoch, HistoryImport, PublicKey, Root, State};
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
+
+const NEEDS_JUSTIFIED: &str = "it has no recent history, and the records show a chain that is not justifying, where \
+    its floor would stop its attestations: give the highest epoch that any of its beacon nodes has justified in \
+    \"justified_epoch\" (--justified-epoch)";
 
 /// One key of a request.
 pub(crate) enum Item {
@@ -81,6 +86,10 @@ pub(crate) struct Protection {
     two_signers: BTreeSet<PublicKey>,
     /// Keys to take despite objections: the caller knows that no other signer has them.
     accepted: BTreeSet<PublicKey>,
+    /// The highest justified epoch, if the caller named it.
+    justified: Option<Epoch>,
+    /// Whether the caller could have named it and did not. The key manager API has no field for it.
+    lacks_justified: bool,
 }
 
 impl Protection {
@@ -96,17 +105,33 @@ impl Protection {
             has_file: true,
             two_signers: two_signers.map(|report| report.public_key).collect(),
             accepted,
+            ..Self::default()
         })
+    }
+
+    /// For a caller that can name the justified epoch, and is asked for it where a floor needs it.
+    pub(crate) fn with_justified(self, justified: Option<Epoch>) -> Self {
+        Self { justified, lacks_justified: justified.is_none(), ..self }
     }
 
     /// Those of `keys` that the caller may not import, or that may be signing elsewhere.
     pub(crate) fn objections(&self, admin: &Admin, keys: &[PublicKey]) -> Result<Objections, ApiError> {
+        let floor = &admin.app.key_floor;
+        floor.check_justified(self.justified)?;
+
         let reach = admin.key_access()?;
         let reached: BTreeSet<PublicKey> = reach.among(keys.to_vec()).into_iter().collect();
         Ok(admin.app.cluster.read(|state| {
+            let highest_vote = state.highest_vote();
+            let needs_justified = |key: &PublicKey| {
+                self.lacks_justified
+                    && !state.holds(key)
+                    && floor.needs_justified(highest_vote, self.histories.get(key))
+            };
             let objection = |key: &PublicKey| {
                 if reached.contains(key) {
-                    self.objection(&admin.app.key_floor, state, key)
+                    self.objection(floor, state, key)
+                        .or_else(|| needs_justified(key).then(|| NEEDS_JUSTIFIED.to_owned()))
                 } else {
                     Some(reach.denial(state, key))
                 }
@@ -119,12 +144,12 @@ impl Protection {
         if self.accepted.contains(key) || state.holds(key) {
             return None;
         }
-        let is_up_to_date = |signed: &History| match self.histories.get(key) {
-            Some(history) => signed.is_covered_by(history) && floor.too_old(history, now_ms()).is_none(),
+        let is_up_to_date = |known: &Validator| match self.histories.get(key) {
+            Some(history) => known.history.is_covered_by(history) && floor.too_old(history, now_ms()).is_none(),
             // It never signed, so the file exported by its deletion could not name it.
-            None => self.has_file && *signed == History::default(),
+            None => self.has_file && state.covered(known) == History::default(),
         };
-        if state.validator(key).is_some_and(|known| known.deletions > 0 && !is_up_to_date(&known.history)) {
+        if state.validator(key).is_some_and(|known| known.deletions > 0 && !is_up_to_date(known)) {
             return Some(
                 "it was deleted here and may sign elsewhere by now: import it with what it has signed since \
                  (slashing_protection); if no other signer has it, name it in \"accept\" (--accept)"
@@ -186,7 +211,12 @@ impl ImportRequest {
                 }
                 (Item::Secret(public_key, secret), None) => {
                     let history = self.protection.histories.get(&public_key).cloned();
-                    candidates.push(ImportCandidate { public_key, secret, history });
+                    candidates.push(ImportCandidate {
+                        public_key,
+                        secret,
+                        history,
+                        justified: self.protection.justified,
+                    });
                     None
                 }
             });

@@ -1,16 +1,18 @@
-//! The history that is assumed for a key that arrives without one, and may have signed elsewhere.
+//! The floor of a key that arrives without a recent history, and may have signed elsewhere.
 
 use crate::archive::ArchiveAccess;
 use crate::cluster::held_keys;
+use crate::error::ApiError;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
 use consigner_keys::SecretKey;
 use consigner_keys::keyholder::Parcel;
 use consigner_raft::Cluster;
-use consigner_raft::restore::{floor_of_running_epoch, newest_epoch};
-use consigner_rules::command::Floor;
+use consigner_raft::restore::{floor_before, newest_epoch};
+use consigner_rules::command::{Floor, RULES_WITH_TIMELINE};
 use consigner_rules::interchange::{Interchange, add_history};
-use consigner_rules::{HistoryImport, Network, PublicKey, Root};
+use consigner_rules::timeline::stalled_at;
+use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, Root};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,6 +26,10 @@ const LAST_ENTRIES: u64 = 32;
 /// Epochs after which a history may be incomplete, about an hour on mainnet. A validator votes in every epoch, and
 /// exporting a history, stopping the signer and moving the keys takes less.
 const AGE_MAX: u64 = 10;
+
+/// Epochs after which votes no longer tell whether the chain is justifying: five weeks on mainnet, by when the
+/// inactivity leak has ended any stall.
+const STALL_MAX: u64 = 8_192;
 
 /// Stands in for the history of keys that the cluster does not hold and that arrive without one, or with an old one.
 pub struct KeyFloor {
@@ -43,6 +49,8 @@ pub struct ImportCandidate {
     pub secret: ImportSecret,
     /// What it has signed elsewhere.
     pub history: Option<HistoryImport>,
+    /// The highest justified epoch, if the operator named it: the source of its floor.
+    pub justified: Option<Epoch>,
 }
 
 /// The secret of an [`ImportCandidate`].
@@ -59,26 +67,24 @@ impl From<SecretKey> for ImportSecret {
     }
 }
 
-/// The history that a key starts with when it arrives without one.
-#[derive(Debug, Clone, PartialEq, Eq)]
-struct InitialHistory {
-    /// The history that is assumed, if any.
-    history: Option<HistoryImport>,
-    /// A note for people on when the key starts signing.
-    note: String,
+/// How a key without a recent history starts.
+pub(crate) struct Start {
+    /// The floor to import it with.
+    pub(crate) floor: Option<Floor>,
+    /// Tells people when it signs.
+    pub(crate) note: String,
 }
 
 impl KeyFloor {
-    /// Gives each key that comes without a history, or with an old one, a history that covers what it may have signed.
-    /// Returns a note for each.
+    /// Finds a floor for each key that comes without a recent history, and adds what the archive knows to that history.
     ///
-    /// A key that is held keeps its history, or each repeated import would silence it for an epoch.
+    /// A key that is held gets none, or each repeated import would silence it for an epoch.
     pub(crate) async fn begin(
         &self,
         cluster: &Cluster,
         held: &BTreeSet<PublicKey>,
         batch: &mut [ImportCandidate],
-    ) -> BTreeMap<PublicKey, String> {
+    ) -> BTreeMap<PublicKey, Start> {
         let names: Vec<PublicKey> = batch.iter().map(|candidate| candidate.public_key).collect();
         // Another node may have imported it since the call began.
         let held_now = held_keys(cluster, &names);
@@ -100,16 +106,71 @@ impl KeyFloor {
             };
             doubts.insert(*public_key, doubt);
         }
-        let keys: Vec<PublicKey> = doubts.keys().copied().collect();
-        let known = batch.iter().filter(|candidate| doubts.contains_key(&candidate.public_key));
-        let known = known.filter_map(|candidate| candidate.history.clone()).collect();
-        let beginnings = self.beginnings(&keys, known, now_ms).await;
-        for candidate in batch.iter_mut() {
-            let beginning = beginnings.get(&candidate.public_key).and_then(|beginning| beginning.history.clone());
-            candidate.history = beginning.or_else(|| candidate.history.take());
+        if doubts.is_empty() {
+            return BTreeMap::new();
         }
-        let said = |(name, doubt)| Some((name, format!("{doubt}: {}", beginnings.get(&name)?.note)));
-        doubts.into_iter().filter_map(said).collect()
+
+        let archived = self.archived(&Vec::from_iter(doubts.keys().copied())).await;
+        let by_clock = self.by_clock(now_ms);
+        let keeps_floors_apart = matches!(by_clock, Ok(Some(_))) && cluster.supports_rules(RULES_WITH_TIMELINE).await;
+        let highest_vote = cluster.read(|state| state.highest_vote());
+
+        let mut starts = BTreeMap::new();
+        for ImportCandidate { public_key, history, justified, .. } in batch {
+            let Some(doubt) = doubts.get(public_key) else { continue };
+            let mut floor = by_clock.ok().flatten();
+            if let Some((floor, justified)) = floor.as_mut().zip(*justified) {
+                floor.source = justified;
+            }
+            let needs_justified = justified.is_none() && self.needs_justified(highest_vote, history.as_ref());
+
+            let known = combined(archived.iter().filter(|one| one.public_key == *public_key).chain(&*history));
+            let covered = combined(known.iter().chain(&floor.map(|floor| floor.as_import(*public_key))));
+            let first_duty = match &covered {
+                Some(covered) => first_duty(covered),
+                None if by_clock.is_err() => NO_GENESIS_TIME.to_owned(),
+                None => continue,
+            };
+            let hint = if needs_justified { NOT_JUSTIFYING } else { "" };
+
+            *history = if keeps_floors_apart { known } else { covered };
+            let note = format!("{doubt}: {first_duty}{hint}");
+            starts.insert(*public_key, Start { floor: floor.filter(|_| keeps_floors_apart), note });
+        }
+
+        if let Some(first) = starts.values().next() {
+            tracing::warn!(keys = starts.len(), first = first.note, "keys came without a history");
+        }
+        starts
+    }
+
+    /// Whether a new key with this history gets a floor although the records show a chain that is not justifying.
+    pub(crate) fn needs_justified(
+        &self,
+        highest_vote: Option<(Epoch, Epoch)>,
+        history: Option<&HistoryImport>,
+    ) -> bool {
+        let now_ms = now_ms();
+        let Ok(Some(floor)) = self.by_clock(now_ms) else { return false };
+
+        let own =
+            history.and_then(|history| history.attestation).map(|vote| (vote.max_source_epoch, vote.max_target_epoch));
+        let recent =
+            own.into_iter().chain(highest_vote).filter(|(source, _)| floor.target.saturating_sub(*source) < STALL_MAX);
+        history.is_none_or(|history| self.too_old(history, now_ms).is_some()) && stalled_at(recent).is_some()
+    }
+
+    /// Refuses a justified epoch that has not begun.
+    pub(crate) fn check_justified(&self, justified: Option<Epoch>) -> Result<(), ApiError> {
+        let current = self.clock.as_deref().and_then(|clock| clock.epoch_at_time(now_ms()));
+        let Some((justified, current)) = justified.zip(current).filter(|(justified, current)| justified > current)
+        else {
+            return Ok(());
+        };
+        Err(ApiError::BadRequest(format!(
+            "epoch {justified} cannot be justified yet: the clock shows epoch {current}. A beacon node reports it as \
+             current_justified in /eth/v1/beacon/states/head/finality_checkpoints"
+        )))
     }
 
     /// How many epochs ago a history ended, if that is long enough for it to be incomplete.
@@ -119,41 +180,6 @@ impl KeyFloor {
         Some(age).filter(|age| *age > AGE_MAX)
     }
 
-    async fn beginnings(
-        &self,
-        keys: &[PublicKey],
-        known: Vec<HistoryImport>,
-        now_ms: u64,
-    ) -> BTreeMap<PublicKey, InitialHistory> {
-        if keys.is_empty() {
-            return BTreeMap::new();
-        }
-        // The chain does not matter here: only maxima are read from it.
-        let mut file = Interchange::new(Root([0; 32]));
-        for history in self.archived(keys).await.into_iter().chain(known) {
-            add_history(&mut file, &history);
-        }
-        let floor = self.by_clock(now_ms);
-        if let Ok(Some(floor)) = floor {
-            for key in keys {
-                add_history(&mut file, &floor.as_import(*key));
-            }
-        }
-        let mut beginnings: BTreeMap<PublicKey, InitialHistory> =
-            file.reduce().into_iter().map(|history| (history.public_key, InitialHistory::after(history))).collect();
-        if let Err(NoGenesisTime) = floor {
-            let why = "the genesis time of the network is not known; set genesis-time in the configuration";
-            tracing::warn!(keys = keys.len(), why, "keys without a history get no floor from the clock");
-            let unknown = InitialHistory { history: None, note: format!("signs at once, for {why}") };
-            for key in keys {
-                beginnings.entry(*key).or_insert_with(|| unknown.clone());
-            }
-        } else if let Some(first) = beginnings.values().next() {
-            tracing::warn!(keys = keys.len(), first = first.note, "keys came without a history");
-        }
-        beginnings
-    }
-
     /// Before the chain begins nothing can have been signed.
     fn by_clock(&self, now_ms: u64) -> Result<Option<Floor>, NoGenesisTime> {
         if self.is_development {
@@ -161,7 +187,9 @@ impl KeyFloor {
         }
         let clock = self.clock.as_deref().ok_or(NoGenesisTime)?;
         let genesis_s = clock.genesis_time().ok_or(NoGenesisTime)?;
-        let floor = floor_of_running_epoch(clock, now_ms).ok_or(NoGenesisTime)?;
+        let covering = Floor::covering(clock.clock().ok_or(NoGenesisTime)?, now_ms);
+        // The other signer may have had no ceiling, so blocks wait for the next epoch too.
+        let floor = Floor { slot: floor_before(clock, covering.target.saturating_add(1)).slot, ..covering };
         Ok((now_ms / 1000 >= genesis_s).then_some(floor))
     }
 
@@ -182,19 +210,37 @@ impl KeyFloor {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 struct NoGenesisTime;
 
-impl InitialHistory {
-    fn after(history: HistoryImport) -> Self {
-        let note = match (&history.attestation, &history.block) {
-            (Some(last), _) => format!("signs from epoch {} on", last.max_target_epoch.saturating_add(1)),
-            (None, Some(last)) => format!("signs blocks from slot {} on", last.slot.saturating_add(1)),
-            (None, None) => "signs at once".to_owned(),
-        };
-        Self { history: Some(history), note }
+const NO_GENESIS_TIME: &str =
+    "signs at once, for the genesis time of the network is not known; set genesis-time in the configuration";
+
+const NOT_JUSTIFYING: &str = ", but attests only once the chain justifies again, or after `consigner cluster resume \
+                              --justified-epoch EPOCH`";
+
+/// The maxima of one validator's histories.
+fn combined<'h>(histories: impl Iterator<Item = &'h HistoryImport>) -> Option<HistoryImport> {
+    // The chain does not matter here: only maxima are read from it.
+    let mut file = Interchange::new(Root([0; 32]));
+    for history in histories {
+        add_history(&mut file, history);
+    }
+    file.reduce().pop()
+}
+
+fn first_duty(history: &HistoryImport) -> String {
+    match (&history.attestation, &history.block) {
+        (Some(last), _) => format!("signs from epoch {} on", last.max_target_epoch.saturating_add(1)),
+        (None, Some(last)) => format!("signs blocks from slot {} on", last.slot.saturating_add(1)),
+        (None, None) => "signs at once".to_owned(),
     }
 }
 
 /// The newest timestamp in the last log entries, or 0: this node's clock may be behind the others'.
 async fn agreed_ms(cluster: &Cluster) -> u64 {
+    // Unlike the entries, this forgets a wrong time when the operator corrects it.
+    if let Some(newest_ms) = cluster.read(|state| state.timeline().rules().and(state.timeline().newest_ms())) {
+        return newest_ms;
+    }
+
     let cluster = cluster.clone();
     let entries = move || cluster.recorded_after(cluster.applied_index().saturating_sub(LAST_ENTRIES), usize::MAX);
     let entries = tokio::task::spawn_blocking(entries).await;

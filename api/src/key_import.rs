@@ -3,7 +3,7 @@
 use crate::audit::{self, Actor, AuditError, Auditor, DurableWrite};
 use crate::cluster::{BARRIER_DEADLINE, COMMIT_DEADLINE, held_keys};
 use crate::data_key::{current_data_key, renewed_data_key};
-use crate::key_floor::{ImportCandidate, ImportSecret, KeyFloor};
+use crate::key_floor::{ImportCandidate, ImportSecret, KeyFloor, Start};
 use consigner_base::error::one_line;
 use consigner_keys::{KeyLoader, KeyLoaderError};
 use consigner_raft::{Cluster, Logged};
@@ -123,15 +123,15 @@ pub async fn import_keys(
         if let Some(origin) = origin {
             origin.record_intents(batch.iter().map(|candidate| &candidate.public_key)).await?;
         }
-        let notes = floor.begin(cluster, &held, &mut batch).await;
+        let starts = floor.begin(cluster, &held, &mut batch).await;
         let batch = Arc::new(batch);
-        let mut answers = attempt(cluster, key_loader, data_key, deletions, &batch).await;
+        let mut answers = attempt(cluster, key_loader, data_key, deletions, &batch, &starts).await;
         if is_removed(&answers) {
             // A rewrap has removed the data key meanwhile. That is rare, so one retry will do.
             match renewed_data_key(cluster, key_loader).await {
                 Ok(current) => {
                     data_key = current;
-                    answers = attempt(cluster, key_loader, data_key, deletions, &batch).await;
+                    answers = attempt(cluster, key_loader, data_key, deletions, &batch, &starts).await;
                 }
                 Err(why) => tracing::warn!(error = why, "no other data key for an import"),
             }
@@ -147,7 +147,8 @@ pub async fn import_keys(
                 // So that a second copy of a secret is a duplicate.
                 held.insert(public_key);
             }
-            let note = notes.get(&public_key).filter(|_| status == ImportStatus::Imported).cloned();
+            let note =
+                starts.get(&public_key).filter(|_| status == ImportStatus::Imported).map(|start| start.note.clone());
             ImportResult { public_key, status, log_index, note }
         }));
     }
@@ -196,10 +197,12 @@ async fn attempt(
     data_key: [u8; 16],
     deletions: &Deletions,
     batch: &Arc<Vec<ImportCandidate>>,
+    starts: &BTreeMap<PublicKey, Start>,
 ) -> Vec<KeyAttempt> {
     let sealed = seal_all(key_loader, data_key, batch).await;
     let import = |(candidate, sealed): (&ImportCandidate, &SealedKey)| {
-        proposal::import_key(sealed.clone(), candidate.history.clone(), deletions.of(&sealed.public_key))
+        let floor = starts.get(&sealed.public_key).and_then(|start| start.floor);
+        proposal::import_key(sealed.clone(), candidate.history.clone(), floor, deletions.of(&sealed.public_key))
     };
     let sound = batch.iter().zip(&sealed).filter_map(|(candidate, sealed)| Some((candidate, sealed.as_ref().ok()?)));
     let committed = cluster.commit_all(sound.map(import).collect(), COMMIT_DEADLINE).await;

@@ -41,7 +41,7 @@ pub(crate) const OUTCOMES: [&str; 12] = [
 ];
 
 /// Every `reason` of a refusal.
-const REASONS: [&str; 9] = [
+const REASONS: [&str; 12] = [
     "block_below",
     "double_block",
     "source_after_target",
@@ -51,6 +51,9 @@ const REASONS: [&str; 9] = [
     "high_watermark_slot",
     "high_watermark_epoch",
     "other_chain",
+    "floor",
+    "floor_source",
+    "ceiling",
 ];
 
 /// Registers the help texts and starts counters at 0; call once, after the recorder is installed.
@@ -191,5 +194,8 @@ const fn reason(violation: &Violation) -> &'static str {
         Violation::TargetBelow { .. } => "target_below",
         Violation::HighWatermarkSlot { .. } => "high_watermark_slot",
         Violation::HighWatermarkEpoch { .. } => "high_watermark_epoch",
+        Violation::BelowFloor(_) => "floor",
+        Violation::SourceBelowFloor { .. } => "floor_source",
+        Violation::AboveCeiling(_) => "ceiling",
     }
 }

@@ -70,6 +70,11 @@ pub fn ticker(period: Duration) -> Interval {
     ticker
 }
 
+/// The monotonic clock.
+pub fn since_boot_ms() -> u64 {
+    millis(read(SINCE_BOOT))
+}
+
 /// Whole milliseconds, saturating.
 pub fn millis(duration: Duration) -> u64 {
     u64::try_from(duration.as_millis()).unwrap_or(u64::MAX)

@@ -10,7 +10,7 @@
 //! | `peer` | calls between nodes |
 //! | `election`, `liveness` | when to stand for election, leadership transfer, the serving lease |
 //! | `rejoin` | whether a node that has restarted may vote again |
-//! | `due_floor` | raises all histories before anything is signed, if records may be lost |
+//! | `due_floor` | sets a floor before anything is signed, if records may be lost |
 //! | `same_network` | a node signs only for the network of its cluster |
 //! | `membership` | adding, removing and moving members |
 //! | `keyring` | keeps keyrings in step with the state |
@@ -71,6 +71,8 @@ pub use restore::take_backup::BackupError;
 pub use same_network::{WrongNetwork, check_noted_network};
 pub use status::activity;
 pub use status::description::{
-    CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, JoinTokenHash, SealerHealth, Sealing,
+    CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, JoinTokenHash, SealerHealth, Sealing, TimeStatus,
 };
-pub use types::{Election, Leadership, Logged, Member, NodeStatus, OnFatal, OnPolicy, Role, Timing, Unavailable};
+pub use types::{
+    Election, Leadership, Logged, Member, NodeStatus, OnFatal, OnPolicy, Role, TimeSettings, Timing, Unavailable,
+};

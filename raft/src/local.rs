@@ -1,12 +1,13 @@
 //! This node's own identity.
 
 use crate::status::description::{Describe, JoinTokenHash};
-use crate::types::Member;
+use crate::types::{Member, TimeSettings};
 
 /// See the fields of [`crate::ClusterOptions`].
 pub struct LocalNode {
     pub member: Member,
     pub rules_max: u32,
+    pub time: TimeSettings,
     pub describe: Describe,
     pub join_token: JoinTokenHash,
 }

@@ -6,7 +6,7 @@ use crate::due_floor::FloorAt;
 use crate::keyring::updates::OnKeys;
 use crate::keyring::{OnKeyholderCall, OnSettle};
 use crate::status::description::{Describe, JoinTokenHash};
-use crate::types::{Member, OnFatal, OnPolicy, Timing};
+use crate::types::{Member, OnFatal, OnPolicy, TimeSettings, Timing};
 use consigner_net::tls::ClientConfig;
 use consigner_rules::network::NetworkSpec;
 use consigner_rules::primitives::ClusterId;
@@ -55,6 +55,8 @@ pub struct ClusterOptions {
     pub rules_max: u32,
     /// The operator declares the local state correct up to this log index, although a proposer's digest differs.
     pub accept_digest: Option<u64>,
+    /// The settings of the ceiling and the gap rule.
+    pub time: TimeSettings,
     /// Maps a time to a floor; see [`FloorAt`].
     pub floor_at: FloorAt,
     /// Called when the node must stop. It should end the process; nothing is acknowledged afterwards in any case.

@@ -3,6 +3,8 @@
 use crate::status::activity::Activity;
 use crate::status::description::Description;
 use consigner_rules::State;
+use consigner_safety::clock::SlotClock;
+use consigner_safety::timeline::TimeRules;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
@@ -83,6 +85,32 @@ impl Default for Timing {
             forward_try: Duration::from_millis(150),
             election: Election::Driver,
         }
+    }
+}
+
+/// A node's settings for the ceiling and the gap rule. The leader's become part of the replicated state.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct TimeSettings {
+    /// Off in development clusters, and on test networks that opt out.
+    pub is_enabled: bool,
+    /// The chain's clock, if its genesis time is known.
+    pub clock: Option<SlotClock>,
+    /// [`TimeRules::pauses`], if the operator has chosen.
+    pub pauses: Option<bool>,
+}
+
+impl TimeSettings {
+    /// The rules that this node sets when it leads. Without a genesis time it keeps the cluster's.
+    pub(crate) fn rules(&self, state: &State) -> Option<TimeRules> {
+        let timeline = state.timeline();
+        let clock = self.clock.or(timeline.rules().map(|rules| rules.clock))?;
+        let pauses = self.pauses.unwrap_or(timeline.pauses_by_default());
+        (self.is_enabled && state.has_timeline()).then_some(TimeRules { clock, pauses })
+    }
+
+    /// Whether this node works only with peers whose clocks agree with its own.
+    pub(crate) fn needs_agreed_time(&self, state: &State) -> bool {
+        self.is_enabled && state.timeline().rules().is_some()
     }
 }
 

@@ -20,7 +20,7 @@ pub mod yaml;
 pub use archive::{ArchiveCursor, ArchiveRow, archive_rows};
 pub use audit::AuditEntry;
 pub use command::{Change, Command, CommandBatch, HistoryImport, Outcome, SealedKey, SignIntent, Verdict};
-pub use consigner_safety::{primitives, slashing};
+pub use consigner_safety::{primitives, slashing, timeline};
 pub use message::{Moment, ParseError, Particulars, SignBatch, SignRequest, Signable, SignedObject, SigningType};
 pub use network::Network;
 pub use permit::{SignPermit, Unslashable};

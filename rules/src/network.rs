@@ -127,7 +127,9 @@ impl Network {
         Some(self.clock()?.epoch_start_ms(epoch))
     }
 
-    fn clock(&self) -> Option<SlotClock> {
+    /// The chain's clock; `None` without a genesis time.
+    #[must_use]
+    pub fn clock(&self) -> Option<SlotClock> {
         SlotClock::new(self.genesis_time?, self.slot_duration_ms, self.slots_per_epoch())
     }
 

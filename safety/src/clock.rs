@@ -1,9 +1,18 @@
 //! Conversions between wall-clock time, slots and epochs.
 
 use crate::primitives::{Epoch, Slot};
+use serde::{Deserialize, Serialize};
+
+/// Nodes whose clocks differ by more than this do not work together.
+pub const CLOCKS_APART_MAX_MS: u64 = 4_000;
+
+/// Whether two readings could come from correct clocks at one moment.
+pub const fn clocks_agree(one_ms: u64, other_ms: u64) -> bool {
+    one_ms.abs_diff(other_ms) <= CLOCKS_APART_MAX_MS
+}
 
 /// The clock of a chain whose slots all have the same length. Times are milliseconds since the Unix epoch.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct SlotClock {
     genesis_ms: u64,
     slot_duration_ms: u64,
@@ -15,6 +24,11 @@ impl SlotClock {
     pub fn new(genesis_seconds: u64, slot_duration_ms: u64, slots_per_epoch: u64) -> Option<Self> {
         let genesis_ms = genesis_seconds.saturating_mul(1000);
         (slot_duration_ms > 0 && slots_per_epoch > 0).then_some(Self { genesis_ms, slot_duration_ms, slots_per_epoch })
+    }
+
+    /// How far ahead of a node's clock a duty may be: a slot, and no less than correct clocks may differ.
+    pub fn margin_ms(self) -> u64 {
+        self.slot_duration_ms.max(CLOCKS_APART_MAX_MS)
     }
 
     /// Any time before genesis is in slot 0.
@@ -31,5 +45,16 @@ impl SlotClock {
     pub const fn epoch_start_ms(self, epoch: Epoch) -> u64 {
         let first_slot = epoch.saturating_mul(self.slots_per_epoch);
         self.genesis_ms.saturating_add(first_slot.saturating_mul(self.slot_duration_ms))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn epochs_start_after_genesis_and_must_have_a_length() {
+        assert_eq!(SlotClock::new(7, 12_000, 32).map(|clock| clock.epoch_start_ms(2)), Some(775_000));
+        assert_eq!([SlotClock::new(7, 0, 32), SlotClock::new(7, 12_000, 0)], [None, None]);
     }
 }

@@ -4,6 +4,9 @@
 
 pub mod admission;
 pub mod clock;
+pub mod lineage;
 pub mod primitives;
 pub mod quorum;
 pub mod slashing;
+pub mod timeline;
+pub mod witness;

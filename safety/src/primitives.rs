@@ -207,6 +207,11 @@ mod tests {
     }
 
     #[test]
+    fn a_request_id_names_its_node() {
+        assert_eq!(RequestId::new(300, [9; 8]).node(), 300);
+    }
+
+    #[test]
     fn wrong_length_and_alphabet_are_named() {
         assert_eq!("0x00".parse::<Root>(), Err(HexError::Length { expected: 32, got: 2 }));
         assert_eq!("zz".repeat(32).parse::<Root>(), Err(HexError::Digit));

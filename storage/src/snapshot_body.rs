@@ -39,6 +39,12 @@ pub fn decode(body: &[u8]) -> Result<Vec<KeyValue>, Error> {
     Ok(records)
 }
 
+/// Key and value of the first record, if these bytes hold all of it.
+pub fn first_record(start: &[u8]) -> Option<(&[u8], &[u8])> {
+    let (key, rest) = field(start)?;
+    Some((key, field(rest)?.0))
+}
+
 /// The first field, and the rest.
 pub(crate) fn field(bytes: &[u8]) -> Option<(&[u8], &[u8])> {
     let (length, rest) = bytes.split_first_chunk::<4>()?;

@@ -25,7 +25,7 @@ pub(crate) async fn get(mut admin: Admin, RawQuery(query): RawQuery) -> Result<R
     check_records_complete(cluster)?;
     let root = genesis_root(cluster, ApiError::Conflict)?;
     let wanted = |history: &HistoryImport| only.as_ref().is_none_or(|keys| keys.contains(&history.public_key));
-    let histories: Vec<HistoryImport> = cluster.read(|state| state.histories().filter(wanted).collect());
+    let histories: Vec<HistoryImport> = cluster.read(|state| state.covered_histories().filter(wanted).collect());
     admin.recheck_locally()?;
     let reason = format!("{} validators", histories.len());
     let text = compute(move || interchange(root, histories)).await?;

@@ -117,7 +117,8 @@ pub(crate) struct ParsedImport {
 
 /// Slow: deriving each public key takes 100 us.
 pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, ApiError> {
-    let ImportKeys { keys, encrypted, slashing_protection, accept, check } = secrets::parse(body, SHAPE)?;
+    let ImportKeys { keys, encrypted, slashing_protection, accept, justified_epoch, check } =
+        secrets::parse(body, SHAPE)?;
     if encrypted.is_some() && !(keys.is_empty() && check.is_empty()) {
         return Err(ApiError::BadRequest("encrypted: beside it, \"keys\" and \"check\" must be empty".to_owned()));
     }
@@ -125,7 +126,7 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<ParsedImport, Api
         let why = "check: nothing is imported in a call that asks, so \"keys\" must be empty";
         return Err(ApiError::BadRequest(why.to_owned()));
     }
-    let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?;
+    let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?.with_justified(justified_epoch);
     let item = |PlainKey::<SecretText> { secret }| match secret.expose().parse::<SecretKey>() {
         Ok(secret) => Item::Secret(secret.public_key(), secret.into()),
         Err(why) => Item::Unreadable(None, why.to_string()),

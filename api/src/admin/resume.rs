@@ -1,4 +1,5 @@
-//! `POST /admin/v1/cluster/resume`: raises all histories of a restored cluster to a floor, and lets it sign again.
+//! `POST /admin/v1/cluster/resume`: lets a restored or paused cluster sign again above a floor, or corrects the floors of
+//! one that signs.
 //!
 //! Refused for a floor too near to the clock or too far from it, while the clock is behind the sources of the restore,
 //! and while a node of the old cluster answers.
@@ -10,49 +11,108 @@ use crate::json::Json;
 use crate::wire::{Number, Resume, ResumeFloor, Resumed};
 use axum::extract::Request;
 use consigner_base::time::now_ms;
-use consigner_raft::restore::{ResumeAt, Resumption, resume_floor};
-use consigner_rules::command::{Floor, Rejection, proposal};
+use consigner_raft::restore::{Ahead, ResumeAt, Resumption, Wait, resume_floor};
+use consigner_rules::command::{Floor, RULES_WITH_TIMELINE, Rejection, proposal};
+use consigner_rules::timeline::Correction;
+use consigner_rules::{Epoch, State};
 use std::time::Duration;
 
-/// The body is a number and a flag.
+/// The body is two numbers and a flag.
 const BODY: BodyLimits = BodyLimits { bytes_max: 1 << 10, time_max: Duration::from_secs(10) };
 
 /// For one command, an election included.
 const DEADLINE: Duration = Duration::from_secs(20);
 
 pub(crate) async fn post(admin: Admin, request: Request) -> Result<Json<Resumed>, ApiError> {
-    let (at, allow_future) = parse_resume(&read_body(request, BODY, None).await?).map_err(ApiError::BadRequest)?;
+    let (at, allow_future, justified) =
+        parse_resume(&read_body(request, BODY, None).await?).map_err(ApiError::BadRequest)?;
     let cluster = &admin.app.cluster;
     admin.recheck_authorization().await?;
     admin.key_access()?.every_key()?;
-    if !cluster.read(consigner_rules::State::awaiting_floor) {
+    admin.app.key_floor.check_justified(justified)?;
+
+    let asked_at_ms = now_ms();
+    let (floor, wait, ahead) = plan(&admin, at, allow_future).await?;
+    let is_needless = |state: &State| {
+        !state.awaiting_floor() && justified.is_none() && highest_floor(state).is_some_and(|held| floor.reaches(&held))
+    };
+    if cluster.read(is_needless) {
         return Err(Rejection::NotAwaitingFloor.into());
     }
-    cluster.may_resume(now_ms()).await.map_err(|why| ApiError::Conflict(why.to_string()))?;
-    let clock = admin.app.key_floor.clock.as_deref();
-    let resumption = cluster.read(|state| resume_floor(clock, at, now_ms(), state, allow_future));
-    let Resumption { epoch, floor, wait, ahead } =
-        resumption.map_err(|error| ApiError::BadRequest(error.to_string()))?;
-    if !ahead.is_empty() {
-        cluster.may_resume_below_histories().await.map_err(|why| ApiError::Conflict(why.to_string()))?;
-    }
-    let Floor { slot, source, target } = floor;
-    let intent = format!("from epoch {epoch} on: floor slot {slot}, source {source}, target {target}");
+
+    let epoch = floor.target.saturating_add(1);
+    let limit = Floor { source: justified.unwrap_or(floor.source), ..floor };
+    let proposal = if cluster.supports_rules(RULES_WITH_TIMELINE).await {
+        proposal::correct_floors(Correction { asked_at_ms, limit, justified })
+    } else {
+        if !ahead.is_empty() {
+            cluster.may_resume_below_histories().await.map_err(|why| ApiError::Conflict(why.to_string()))?;
+        }
+        proposal::resume(limit)
+    };
+
+    let intent =
+        format!("from epoch {epoch} on: floor slot {}, source {}, target {}", limit.slot, limit.source, limit.target);
     let raised = admin.audited(Operation::ClusterResume, intent, move |admin| async move {
-        Ok(Audited::done(admin.app.cluster.commit(proposal::resume(floor), DEADLINE).await?.answer))
+        Ok(Audited::done(admin.app.cluster.commit(proposal, DEADLINE).await?.answer))
     });
+    let raised = raised.await?;
+
+    // A correction leaves a lower floor where it is.
+    admin.app.barrier().await?;
+    let Floor { slot, source, target } = cluster.read(highest_floor).unwrap_or(limit);
+    let first_epoch = target.saturating_add(1);
     let floor = ResumeFloor { slot, source_epoch: source, target_epoch: target };
-    Ok(Json(Resumed { epoch, floor, raised: raised.await?, wait: Some(wait), ahead }))
+    Ok(Json(Resumed { epoch: first_epoch, floor, raised, wait: wait.filter(|_| first_epoch == epoch), ahead }))
 }
 
-fn parse_resume(body: &[u8]) -> Result<(ResumeAt, bool), String> {
-    let Resume { at, allow_future } =
+/// The highest floor that is to remain, the wait until it ends, and the validators with records above it.
+async fn plan(
+    admin: &Admin,
+    at: Option<ResumeAt>,
+    allow_future: bool,
+) -> Result<(Floor, Option<Wait>, Vec<Ahead>), ApiError> {
+    let cluster = &admin.app.cluster;
+    if cluster.read(State::awaits_first_resume) {
+        cluster.may_resume(now_ms()).await.map_err(|why| ApiError::Conflict(why.to_string()))?;
+    } else if let Some(reason) = cluster.lacks_records() {
+        // The next entry may bring a pause, which must not be ended unseen.
+        return Err(ApiError::Unavailable(reason.to_owned()));
+    }
+
+    match (at, cluster.read(|state| (state.awaiting_floor(), highest_floor(state)))) {
+        (_, (false, None)) => Err(Rejection::NotAwaitingFloor.into()),
+        (None, (false, Some(floor))) => Ok((floor, None, Vec::new())),
+        (None, (true, _)) => Err(ApiError::Conflict(
+            "the cluster is waiting to be resumed: see `consigner cluster status`, then give \"at\" (--at-epoch) too"
+                .to_owned(),
+        )),
+        (Some(at), _) => {
+            let clock = admin.app.key_floor.clock.as_deref();
+            let resumption = cluster.read(|state| resume_floor(clock, at, now_ms(), state, allow_future));
+            let Resumption { floor, wait, ahead, .. } =
+                resumption.map_err(|error| ApiError::BadRequest(error.to_string()))?;
+            Ok((floor, Some(wait), ahead))
+        }
+    }
+}
+
+/// Covers every floor that can be corrected.
+fn highest_floor(state: &State) -> Option<Floor> {
+    let of_keys = state.validators().filter_map(|(_, validator)| validator.floor);
+    of_keys.chain(state.timeline().floor()).map(|floor| floor.marks).reduce(Floor::max)
+}
+
+fn parse_resume(body: &[u8]) -> Result<(Option<ResumeAt>, bool, Option<Epoch>), String> {
+    let Resume { at, allow_future, justified_epoch } =
         serde_json::from_slice(body).map_err(|why| format!("expected {{\"at\": epoch or \"now\"}}: {why}"))?;
     let at = match at {
-        Number::Whole(epoch) => ResumeAt::Epoch(epoch),
-        Number::Text(word) => word.parse().map_err(|why| format!("at: {why}"))?,
+        Some(Number::Whole(epoch)) => Some(ResumeAt::Epoch(epoch)),
+        Some(Number::Text(word)) => Some(word.parse().map_err(|why| format!("at: {why}"))?),
+        None if justified_epoch.is_some() => None,
+        None => return Err("expected \"at\" (an epoch or \"now\"), \"justified_epoch\" or both".to_owned()),
     };
-    Ok((at, allow_future))
+    Ok((at, allow_future, justified_epoch))
 }
 
 #[cfg(test)]
@@ -61,9 +121,9 @@ mod tests {
 
     #[test]
     fn an_epoch_or_now_and_nothing_else() {
-        assert_eq!(parse_resume(br#"{"at": 12}"#).unwrap(), (ResumeAt::Epoch(12), false));
-        assert_eq!(parse_resume(br#"{"at": "12"}"#).unwrap(), (ResumeAt::Epoch(12), false));
-        assert_eq!(parse_resume(br#"{"at": "now", "allow_future": true}"#).unwrap(), (ResumeAt::Now, true));
+        assert_eq!(parse_resume(br#"{"at": 12}"#).unwrap(), (Some(ResumeAt::Epoch(12)), false, None));
+        assert_eq!(parse_resume(br#"{"at": "12"}"#).unwrap(), (Some(ResumeAt::Epoch(12)), false, None));
+        assert_eq!(parse_resume(br#"{"at": "now", "allow_future": true}"#).unwrap(), (Some(ResumeAt::Now), true, None));
         for bad in [r#"{}"#, r#"{"at": -1}"#, r#"{"at": "soon"}"#, r#"{"at": 1, "force": true}"#, "7"] {
             assert!(parse_resume(bad.as_bytes()).is_err(), "{bad}");
         }

@@ -49,14 +49,20 @@ pub async fn import(
     recipient: Option<&Recipient>,
     history: Option<&str>,
     accept: &[PublicKey],
+    justified_epoch: Option<u64>,
 ) -> Result<Vec<KeyStatus>, CallError> {
     let answer = match recipient {
         Some(recipient) => {
-            let request =
-                ImportKeys { encrypted: Some(encrypt(secrets, recipient)?), ..import_request(history, accept) };
+            let request = ImportKeys {
+                encrypted: Some(encrypt(secrets, recipient)?),
+                ..import_request(history, accept, justified_epoch)
+            };
             post_parcels(client, path::KEYS_IMPORT, json!(request).to_string().into()).await?
         }
-        None => client.post_json(path::KEYS_IMPORT, import_body(secrets, history, accept), LONG_TIMEOUT).await?.ok()?,
+        None => client
+            .post_json(path::KEYS_IMPORT, import_body(secrets, history, accept, justified_epoch), LONG_TIMEOUT)
+            .await?
+            .ok()?,
     };
     let report: Data<KeyStatus> = answer.json()?;
     complete(&answer, &report.data, secrets.len())?;
@@ -78,8 +84,9 @@ pub async fn objections(
     keys: &[PublicKey],
     history: Option<&str>,
     accept: &[PublicKey],
+    justified_epoch: Option<u64>,
 ) -> Result<Vec<KeyStatus>, CallError> {
-    let request = ImportKeys { check: keys.to_vec(), ..import_request(history, accept) };
+    let request = ImportKeys { check: keys.to_vec(), ..import_request(history, accept, justified_epoch) };
     Ok(client.post::<Data<KeyStatus>>(path::KEYS_IMPORT, &request).await?.data)
 }
 
@@ -95,20 +102,30 @@ fn complete(answer: &Answer, lines: &[KeyStatus], keys: usize) -> Result<(), Cal
 /// Room for one secret in JSON, with its field name and punctuation.
 const SECRET_BYTES: usize = 96;
 
-fn import_request<'a>(history: Option<&str>, accept: &[PublicKey]) -> ImportKeys<&'a str> {
+fn import_request<'a>(
+    history: Option<&str>,
+    accept: &[PublicKey],
+    justified_epoch: Option<u64>,
+) -> ImportKeys<&'a str> {
     ImportKeys {
         keys: Vec::new(),
         encrypted: None,
         slashing_protection: history.map(str::to_owned),
         accept: accept.iter().copied().collect(),
+        justified_epoch,
         check: Vec::new(),
     }
 }
 
 /// Erased when the last reference is dropped. The buffer never grows, so no copy of a secret is left behind.
-fn import_body(secrets: &[&SecretKey], history: Option<&str>, accept: &[PublicKey]) -> Bytes {
+fn import_body(
+    secrets: &[&SecretKey],
+    history: Option<&str>,
+    accept: &[PublicKey],
+    justified_epoch: Option<u64>,
+) -> Bytes {
     let texts: Vec<_> = secrets.iter().map(|secret| secret.expose_hex()).collect();
-    let mut request = import_request(history, accept);
+    let mut request = import_request(history, accept, justified_epoch);
     let length = json!(request).to_string().len() + secrets.len() * SECRET_BYTES;
     request.keys = texts.iter().map(|text| PlainKey { secret: text.as_str() }).collect();
     let mut body = Zeroizing::new(Vec::with_capacity(length));
@@ -156,7 +173,7 @@ mod tests {
     fn the_body_of_an_import_holds_every_key_in_order_and_the_history() {
         let secrets = [interop_secret(0), interop_secret(1)];
         let secrets: Vec<&SecretKey> = secrets.iter().collect();
-        let body = import_body(&secrets, Some("{\"a\":\"b\"}"), &[]);
+        let body = import_body(&secrets, Some("{\"a\":\"b\"}"), &[], None);
         assert!(body.len() <= 64 + 2 * SECRET_BYTES, "the body grew and left copies behind: {}", body.len());
         let value: serde_json::Value = serde_json::from_slice(&body).unwrap();
         assert_eq!(value["slashing_protection"], "{\"a\":\"b\"}");
@@ -166,9 +183,9 @@ mod tests {
             let sent: SecretKey = key["secret"].as_str().unwrap().parse().unwrap();
             assert_eq!(sent.public_key(), secret.public_key());
         }
-        let bare: serde_json::Value = serde_json::from_slice(&import_body(&secrets, None, &[])).unwrap();
+        let bare: serde_json::Value = serde_json::from_slice(&import_body(&secrets, None, &[], None)).unwrap();
         assert_eq!(bare.as_object().unwrap().len(), 1, "older nodes know no other field");
-        let named = import_body(&secrets, None, &[secrets[1].public_key()]);
+        let named = import_body(&secrets, None, &[secrets[1].public_key()], None);
         let named: serde_json::Value = serde_json::from_slice(&named).unwrap();
         assert_eq!(named["accept"], serde_json::json!([secrets[1].public_key()]));
     }

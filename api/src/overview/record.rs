@@ -58,6 +58,9 @@ fn cause(error: &ApiError) -> &'static str {
             Violation::TargetBelow { .. } => "Vote older than a signed one",
             Violation::SourceAfterTarget { .. } => "Vote with its source after its target",
             Violation::HighWatermarkSlot { .. } | Violation::HighWatermarkEpoch { .. } => "Beyond the high watermark",
+            Violation::BelowFloor(_) => "Duty below a floor",
+            Violation::SourceBelowFloor { .. } => "Vote with its source below a floor",
+            Violation::AboveCeiling(_) => "Duty ahead of the clock",
         };
     }
     match error.outcome() {

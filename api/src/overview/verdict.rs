@@ -213,6 +213,10 @@ impl Facts<'_> {
             let cure = "Bring keys in with `consigner keys import`, or make some with `consigner keys generate`.";
             findings.push(finding(Level::Notice, "the cluster holds no keys", "It is ready for them", cure));
         }
+        if let Some(alert) = answered(self.status).find_map(|node| node.description.floor_alert()) {
+            let cure = "Check the beacon nodes and the clocks, then correct the floor with `consigner cluster resume`.";
+            findings.push(finding(Level::Critical, "a floor keeps validators from attesting", alert, cure));
+        }
         if let Some(minutes) = self.quiet_minutes() {
             let what = format!("nothing was signed for {minutes} minutes");
             findings.push(finding(Level::Critical, what, "Validators were attesting before that", CHECK_CLIENTS));

@@ -249,15 +249,19 @@ pub struct JoinTokenEntry {
     pub expired: bool,
 }
 
-/// Lets a restored cluster sign again.
+/// Lets a restored or paused cluster sign again, or corrects its floors.
 #[derive(Debug, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Resume {
-    /// The first epoch to sign for, or `now`.
-    pub at: Number,
+    /// The first epoch to sign for, or `now`. Without it, only the source of the floors changes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub at: Option<Number>,
     /// The clock is right, although most validators have records ahead of it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub allow_future: bool,
+    /// The highest epoch that any beacon node in use has justified.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub justified_epoch: Option<u64>,
 }
 
 /// The answer to [`Resume`].
@@ -267,7 +271,7 @@ pub struct Resumed {
     pub epoch: u64,
     /// What counts as signed by every validator.
     pub floor: ResumeFloor,
-    /// Histories that were raised to the floor.
+    /// Validators whose history is below their floor.
     pub raised: u64,
     /// The time until that epoch.
     pub wait: Option<Wait>,

@@ -112,9 +112,23 @@ pub struct ValidatorWatermarks {
     pub pubkey: String,
     /// Whether the cluster holds its key.
     pub held: bool,
-    /// What it has signed.
+    /// What it has signed, or its floor where that is higher.
     #[serde(flatten)]
     pub marks: Marks,
+    /// Present while a floor is above what it has signed.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub floor: Option<ValidatorFloor>,
+}
+
+/// A floor that is part of a validator's watermarks.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ValidatorFloor {
+    /// Why it was set, for people.
+    pub cause: String,
+    /// The date at which it was set.
+    pub set_at: String,
+    /// The watermarks without it.
+    pub recorded: Marks,
 }
 
 /// All watermarks.

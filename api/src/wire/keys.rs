@@ -34,6 +34,9 @@ pub struct ImportKeys<S> {
     /// Keys to import although they were deleted here or ran on two signers, and no newer history comes with them.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub accept: BTreeSet<PublicKey>,
+    /// The highest epoch that any beacon node of these keys has justified: the source of their floor, if they get one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub justified_epoch: Option<u64>,
     /// Import nothing; report which of these keys would be refused.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub check: Vec<PublicKey>,

@@ -14,7 +14,7 @@ use consigner_api::{
 use consigner_keys::SecretKey;
 use consigner_keys::development::interop_secret;
 use consigner_raft::Recorded;
-use consigner_rules::command::{HistoryImport, ImportedAttestation};
+use consigner_rules::command::{Command, Floor, HistoryImport, ImportedAttestation};
 use consigner_rules::{Network, PublicKey};
 use serde_json::{Value, json};
 use std::sync::Arc;
@@ -94,8 +94,12 @@ async fn a_key_without_a_history_signs_from_the_next_epoch_on_whatever_way_it_co
     // As the watched sources of a node do.
     let origin = ImportOrigin { audit: &node.app.audit, actor: &Actor::node(), reason: "from a source" };
     let cluster = &node.app.cluster;
-    let offered =
-        vec![ImportCandidate { public_key: keys[2].public_key(), secret: interop_secret(2).into(), history: None }];
+    let offered = vec![ImportCandidate {
+        justified: None,
+        public_key: keys[2].public_key(),
+        secret: interop_secret(2).into(),
+        history: None,
+    }];
     let never_deleted = Deletions::default();
     let results =
         import_keys(cluster, &node.app.key_loader, &floor, &never_deleted, Some(&origin), offered).await.unwrap();
@@ -129,6 +133,51 @@ async fn a_chain_that_has_not_begun_needs_no_floor_and_one_without_a_clock_gets_
         let message = line["message"].as_str();
         assert!(says.map_or(message.is_none(), |says| message.is_some_and(|text| text.contains(says))), "{line}");
         assert!(signs(&node, &one[0], attestation(0, 1, 9)).await);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn on_a_stalled_chain_an_import_asks_for_the_justified_epoch_or_names_the_command() {
+    let (node, router) = with(floor(Some(clock(60)), None)).await;
+    let keys = [0, 1].map(interop_secret);
+    let justified = EPOCH - 700;
+    let past = history(mainnet().1, &keys.each_ref().map(SecretKey::public_key), 7, justified, EPOCH - 20);
+    let next_vote = || attestation(justified, EPOCH + 1, 9);
+
+    let line = &import(&router, &keys[..1], Some(&past)).await[0];
+    assert!(line["status"] == "error" && line["message"].to_string().contains("--justified-epoch"), "{line}");
+    for (epoch, status) in [(EPOCH + 1, 400), (justified, 200)] {
+        let secret = json!({"secret": keys[0].expose_hex().as_str()});
+        let body = json!({"keys": [secret], "slashing_protection": past.to_string(), "justified_epoch": epoch});
+        assert_eq!(post_keys(IMPORT, &body).through(&router).await.status, status);
+    }
+    assert!(!signs(&node, &keys[0], attestation(justified, EPOCH, 9)).await);
+    assert!(signs(&node, &keys[0], next_vote()).await);
+
+    // The key manager API cannot ask.
+    let answer = post_keys(KEYSTORES, &import_of(&keys[1..], None)).through(&router).await;
+    assert!(answer.body.contains("cluster resume --justified-epoch"), "{}", answer.body);
+    assert!(!signs(&node, &keys[1], next_vote()).await);
+    assert!(node.app.cluster.status().description.floor_alert().is_some());
+
+    for (body, status) in [(json!({"at": "now"}), 409), (json!({"justified_epoch": justified}), 200)] {
+        let answer = post_keys("/admin/v1/cluster/resume", &body).through(&router).await;
+        assert_eq!(answer.status, status, "{}", answer.body);
+    }
+    assert_eq!(node.app.cluster.status().description.floor_alert(), None);
+    assert!(!signs(&node, &keys[1], attestation(justified - 1, EPOCH + 1, 9)).await);
+    assert!(signs(&node, &keys[1], next_vote()).await);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_an_epoch_lowers_a_floor_that_lies_ahead() {
+    let (node, router) = with(floor(Some(clock(60)), None)).await;
+    let ahead = Floor { slot: (EPOCH + 100) * 32, source: EPOCH + 99, target: EPOCH + 100 };
+    node.app.cluster.propose(vec![Command::RaiseFloor(ahead)], support::LONG).await.unwrap();
+
+    for (body, first_epoch) in [(json!({"justified_epoch": 7}), EPOCH + 101), (json!({"at": "now"}), EPOCH + 2)] {
+        let answer = post_keys("/admin/v1/cluster/resume", &body).through(&router).await.json();
+        assert!(answer["epoch"] == first_epoch && answer["floor"]["source_epoch"] == 7, "{answer}");
     }
 }
 

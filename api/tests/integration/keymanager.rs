@@ -68,7 +68,7 @@ async fn a_key_and_its_history_are_one_log_entry() {
     let key = secret.public_key();
     let block = Some(ImportedBlock { slot: 11_839_990, signing_root: None });
     let history = Some(HistoryImport { public_key: key, block, attestation: None });
-    let candidates = vec![ImportCandidate { public_key: key, secret: secret.into(), history }];
+    let candidates = vec![ImportCandidate { justified: None, public_key: key, secret: secret.into(), history }];
     import_keys(&app.cluster, &app.key_loader, &app.key_floor, &Deletions::default(), None, candidates).await.unwrap();
     let entries = app.cluster.recorded_after(0, 100).unwrap();
     let entry = entries.iter().find(|entry| entry.changes.contains(&Change::KeyAdded(key))).unwrap();

@@ -7,7 +7,7 @@ use super::local::{Tail, read_rows};
 use super::source::{LocalArchive, Source, SourceArgs};
 use crate::exit::{CommandResult, usage};
 use crate::history::maxima::{Marks, Maxima};
-use crate::history::{KeysArgs, Sink};
+use crate::history::{KeysArgs, Sink, floor_note};
 use crate::records::printed_json;
 use crate::{Exit, output};
 use clap::Args;
@@ -17,8 +17,8 @@ use consigner_base::error::{Context as _, Result};
 use consigner_base::time::format_ms;
 use consigner_raft::restore;
 use consigner_rules::command::{HistoryImport, ImportedAttestation, ImportedBlock};
-use consigner_rules::interchange::{Interchange, add_change, add_history, for_other_signers};
-use consigner_rules::{Change, PublicKey, Root};
+use consigner_rules::interchange::{Floors, Interchange, add_change, add_history, for_other_signers};
+use consigner_rules::{Change, PublicKey, Root, State};
 use serde_json::json;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -72,6 +72,7 @@ struct Export {
     count: usize,
     written: u64,
     known: Maxima,
+    floors: Floors,
     /// Records that the file lacks.
     missing: Vec<String>,
     /// Notes on how recent the records are.
@@ -111,7 +112,18 @@ impl Export {
         let empty: File = serde_json::from_str(&waiting.to_json())?;
         let sink = Sink::new(args.to.as_deref(), &empty.metadata).context(UNWRITABLE)?;
         let known = Maxima::default();
-        Ok(Self { sink, only, root, waiting, count: 0, written: 0, known, missing: Vec::new(), notes: Vec::new() })
+        Ok(Self {
+            sink,
+            only,
+            root,
+            waiting,
+            count: 0,
+            written: 0,
+            known,
+            floors: Floors::default(),
+            missing: Vec::new(),
+            notes: Vec::new(),
+        })
     }
 
     fn wants(&self, key: &PublicKey) -> bool {
@@ -127,6 +139,7 @@ impl Export {
             return Ok(());
         }
         self.known.add_change(change);
+        self.floors.add(change);
         self.count += add_change(&mut self.waiting, change);
         if self.count > GATHERED_MAX { self.write() } else { Ok(()) }
     }
@@ -159,9 +172,26 @@ impl Export {
         file.data.iter().try_for_each(|validator| self.sink.add(validator)).context(UNWRITABLE)
     }
 
-    /// Writes the floor of a restore, which applies to every validator and has no rows of its own. Call it before
+    /// Covers the floors in force, after all records. Those of a node's `state` are newer than those of its rows.
+    fn cover_floors(&mut self, state: Option<&State>) -> Result<()> {
+        let floors: Vec<HistoryImport> = match state {
+            Some(state) => state.covered_histories().collect(),
+            None => self.known.iter().filter_map(|(key, _)| self.floors.of(key)).collect(),
+        };
+
+        let mut raised = 0;
+        for floor in floors {
+            let before = self.known.get(&floor.public_key);
+            self.cover(&floor)?;
+            raised += usize::from(self.known.get(&floor.public_key) != before);
+        }
+        self.notes.extend((raised > 0).then(|| floor_note(raised, "after an import, an outage or a restore")));
+        Ok(())
+    }
+
+    /// Writes the floor that rules 2 to 4 merged into every history, which has no rows of its own. Call it before
     /// [`Self::cover`], or the unwritten floor would hide what that has to add.
-    fn floors(&mut self) -> Result<()> {
+    fn merged_floor(&mut self) -> Result<()> {
         let histories: Vec<HistoryImport> = self.known.iter().map(|(key, marks)| history(key, marks)).collect();
         self.known = std::mem::take(&mut self.known).without_floor();
         histories.iter().try_for_each(|history| self.cover(history))
@@ -212,11 +242,12 @@ async fn export_database(
             format!("cluster {cluster}: the newest row is of {}; what it signed later is not here", format_ms(ms))
         }));
     }
-    export.floors()?;
+    export.merged_floor()?;
     let whose = clusters.first().filter(|_| args.source.lineage.is_some());
     for history in archive.maxima(whose).await? {
         export.cover(&history)?;
     }
+    export.cover_floors(None)?;
     Ok(export)
 }
 
@@ -238,7 +269,7 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
         written.clone()
     });
     written?;
-    export.floors()?;
+    export.merged_floor()?;
     match read {
         Ok(read) => {
             let has_newest = read.tail == Tail::Read || disk.is_ok() && read.tail == Tail::Absent;
@@ -248,10 +279,10 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
         Err(error) if disk.is_ok() => export.missing.push(error.to_string()),
         Err(error) => return Err(error),
     }
-    match disk {
+    match &disk {
         Ok(disk) => {
             disk.state.histories().try_for_each(|history| export.cover(&history))?;
-            export.missing.extend(doubts(&disk));
+            export.missing.extend(doubts(disk));
             export.notes.push(format!(
                 "{} was last written at {}, if no copy changed the times of its files: what was signed later is not \
                  here; the disks of other nodes may know more",
@@ -264,13 +295,14 @@ fn export_local(args: &ExportArgs, archive: &LocalArchive, only: Selection) -> R
              has it, cannot be read: {reason}"
         )),
     }
+    export.cover_floors(disk.as_ref().ok().map(|disk| &disk.state))?;
     Ok(export)
 }
 
 /// Reasons why a disk's state may lack signatures from before its last write.
 fn doubts(disk: &restore::Source) -> Vec<String> {
     let diverged = disk.diverged.map(|diverged| format!("{}: {diverged}: its snapshot or log was altered", disk.name));
-    let awaits = disk.state.awaiting_floor().then(|| {
+    let awaits = disk.state.awaits_first_resume().then(|| {
         format!(
             "{}: the cluster was restored and never resumed; what the one before it signed after the newest backup is \
              missing: export from its disks or its archive, too, or raise the watermarks of the next signer",

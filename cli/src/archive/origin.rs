@@ -26,6 +26,8 @@ impl Origins {
             (*key, self.has_first_cluster)
         } else if let Change::HistoryMerged(history) = change {
             (history.public_key, true)
+        } else if let Change::FloorSet { public_key: Some(key), .. } = change {
+            (*key, true)
         } else {
             return;
         };

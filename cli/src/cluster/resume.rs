@@ -1,4 +1,4 @@
-//! `consigner cluster resume`: a restored cluster signs again, above a floor.
+//! `consigner cluster resume`: lets a restored or paused cluster sign again, or corrects a floor.
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
@@ -13,8 +13,11 @@ pub(super) struct ResumeArgs {
     #[command(flatten)]
     access: AccessArgs,
     /// First epoch to sign for; `now` is the current epoch plus two
+    #[arg(long, value_name = "EPOCH", required_unless_present = "justified_epoch")]
+    at_epoch: Option<ResumeAt>,
+    /// Highest epoch that any of your beacon nodes has justified; lets validators attest while the chain is stalled
     #[arg(long, value_name = "EPOCH")]
-    at_epoch: ResumeAt,
+    justified_epoch: Option<u64>,
     /// Trust the clock, although most validators have records slightly ahead of it
     #[arg(long)]
     allow_future: bool,
@@ -24,25 +27,28 @@ const EXAMPLES: &str = "Examples:
   consigner cluster resume --dir ./consigner-dev --at-epoch now
   consigner cluster resume --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem \\
     --at-epoch now
+  consigner cluster resume --dir ./consigner-dev --justified-epoch 412000
 
-Before this, stop the old cluster for good and revoke its access to KMS or Vault, or lock its key file away: two clusters
+After a restore, stop the old cluster for good and revoke its access to KMS or Vault, or lock its key file away: two clusters
 with the same keys get them slashed. It is refused while a node of the old cluster answers, and while the clock is behind
-what the restore knew. Everything up to the epoch before counts as signed, for every key, for ever. Validators whose
-records lie in the future are named: they keep them, and hold up no other.";
+what the restore knew. Everything up to the epoch before counts as signed, for every key. Validators whose
+records lie in the future are named: they keep them, and hold up no other.
+In a cluster that signs, --at-epoch lowers every floor that ends later, and --justified-epoch sets the source of every
+floor. Ask every beacon node in use: too low an epoch can allow a surround vote. Records are never lowered.";
 
 pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
-    let at = match args.at_epoch {
+    let at = args.at_epoch.map(|at| match at {
         ResumeAt::Now => Number::Text("now".to_owned()),
         ResumeAt::Epoch(epoch) => Number::Whole(epoch),
-    };
-    let request = Resume { at, allow_future: args.allow_future };
+    });
+    let request = Resume { at, allow_future: args.allow_future, justified_epoch: args.justified_epoch };
     let resumed: Resumed = args.access.admin()?.post(path::RESUME, &request).await?;
     if args.access.printed_json(&resumed) {
         return Ok(Exit::Done);
     }
     let Resumed { epoch, floor, raised, wait, ahead } = resumed;
     output::line(&format!(
-        "the cluster signs from epoch {epoch} on: {raised} histories raised to slot {}, source epoch {}, target epoch {}",
+        "the cluster signs from epoch {epoch} on: {raised} histories raised to a floor at slot {}, source epoch {}, target epoch {}",
         floor.slot, floor.source_epoch, floor.target_epoch
     ));
     if let Some(wait) = wait {

@@ -36,8 +36,8 @@ LAG is the number of entries that a node has not applied yet; BOOT counts the st
 waits for the archive; SEALERS says whether every data key opens; CERTIFICATE is the one that ends first; WRITE is how long
 the disk takes for a write, ROUND TRIPS how far each other node is, TIMEOUTS how long each gets for an append or a vote;
 LEASE is raft.lease. Why a node is not ready, and warnings about links and disks, follow the tables.
-Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member is not ready, or
-the endpoints belong to different clusters.";
+Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member is not ready, a floor
+needs `cluster resume`, or the endpoints belong to different clusters.";
 
 /// The refresh interval of `--watch`.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
@@ -70,7 +70,9 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
     if !args.access.printed_json(&status) {
         output::line(&rendered(&status, time::now_secs().cast_signed()));
     }
-    let is_ready = |status: &NodeStatus| status.ready && status.description.not_ready.is_none();
+    let is_ready = |status: &NodeStatus| {
+        status.ready && status.description.not_ready.is_none() && status.description.floor_alert().is_none()
+    };
     let all_ready = status.cluster.nodes.iter().all(|node| node.status.as_ref().is_some_and(is_ready));
     Ok(if all_ready && admin::are_one_cluster(&status.endpoints) { Exit::Done } else { Exit::Partly })
 }
@@ -235,7 +237,8 @@ fn timing_row(status: &NodeStatus) -> Vec<String> {
 }
 
 fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
-    let mut lines = Vec::new();
+    let floor_alert = nodes.iter().find_map(|node| node.description.floor_alert());
+    let mut lines = Vec::from_iter(floor_alert.map(|alert| format!("critical: {alert}")));
     for node in nodes {
         lines.extend(node.description.warnings.iter().map(|warning| format!("warning: node {}: {warning}", node.id)));
     }

@@ -107,6 +107,7 @@ checks! {
     STATE: "cluster.state", Cluster, "Equal state";
     LEASE: "cluster.lease", Cluster, "Equal raft.lease";
     CLOCKS: "cluster.clocks", Cluster, "Clocks of the nodes";
+    CLOCK_PROTECTION: "cluster.clock-protection", Cluster, "The ceiling, and the floor after an outage";
     ARCHIVE_KEPT: "archive.kept", Cluster, "Records of signatures are kept";
     ARCHIVE_EQUAL: "archive.equal", Cluster, "Equal archive on all nodes";
     ARCHIVE_LAG: "archive.lag", Cluster, "The archive keeps up";

@@ -107,6 +107,8 @@ fn members(status: &ClusterStatus) -> Vec<Finding> {
         keys::opening(&known).on(&catalog::OPENING, CLUSTER),
         keys::master_key(&known).on(&catalog::MASTER_KEY, CLUSTER),
         cluster::equal("version", &versions, fix).on(&catalog::VERSIONS, CLUSTER),
+        cluster::clock_protection(known.iter().filter_map(|node| node.description.time.clone()))
+            .on(&catalog::CLOCK_PROTECTION, CLUSTER),
         cluster::state(&status.nodes).on(&catalog::STATE, CLUSTER),
     ]
 }

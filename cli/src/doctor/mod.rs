@@ -48,6 +48,8 @@ async fn configuration(
     findings.extend(local::node_on(host, &node, pid));
     findings.extend(local::machine_of(host).await);
     findings.push(lease(std::slice::from_ref(&node)));
+    findings
+        .push(checks::cluster::configured_clock_protection(&node.config).on(&catalog::CLOCK_PROTECTION, &node.name));
     findings.push(access::audit_log(&node.config, None).await.on(&catalog::AUDIT_VERIFIED, &node.name));
     let why = "the policy is stored in the cluster: ask it with --dir or --endpoint";
     findings.extend([catalog::POLICY, catalog::TOKENS].map(|check| Verdict::skip(why).on(&check, &node.name)));

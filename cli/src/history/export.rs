@@ -46,7 +46,9 @@ pub(super) async fn main(args: &ExportArgs) -> CommandResult {
     let to = args.to.as_deref();
     let exported =
         if args.complete { complete::export(&client, &which, to).await } else { minimal(&client, &which, to).await };
-    Ok(report(args, &exported?))
+    let exit = report(args, &exported?);
+    super::report_floors(&client, &which).await;
+    Ok(exit)
 }
 
 async fn minimal(client: &ClusterClient, which: &KeySelection, to: Option<&Path>) -> Result<Exported> {

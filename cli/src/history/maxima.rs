@@ -15,7 +15,7 @@ const NAMES: [&str; 3] = ["slot", "source epoch", "target epoch"];
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(crate) struct Maxima {
     of: BTreeMap<PublicKey, Marks>,
-    /// The floor set after a restore; it applies to every validator.
+    /// The floor that rules 2 to 4 merged into every history after a restore.
     floor: Marks,
 }
 
@@ -59,12 +59,12 @@ impl Maxima {
         Ok(())
     }
 
-    /// The watermarks of a live cluster.
+    /// The watermarks of a live cluster, without the floors that can be corrected.
     pub(crate) fn of_lines(lines: &[ValidatorWatermarks]) -> Result<Self> {
         let mut maxima = Self::default();
         for line in lines {
             let key = parse(&line.pubkey)?;
-            let marks = &line.marks;
+            let marks = line.floor.as_ref().map_or(&line.marks, |floor| &floor.recorded);
             let numbers = [&marks.slot, &marks.source_epoch, &marks.target_epoch];
             let [slot, source, target] = numbers.map(|text| text.as_deref().map(parse).transpose());
             maxima.raise(key, [slot?, source?, target?]);
@@ -161,6 +161,7 @@ mod tests {
         let lines = [ValidatorWatermarks {
             pubkey: PublicKey([1; 48]).to_string(),
             held: true,
+            floor: None,
             marks: consigner_api::wire::Marks {
                 slot: Some("64".to_owned()),
                 source_epoch: Some("1".to_owned()),

@@ -15,6 +15,7 @@ mod web3signer;
 pub(crate) use chosen::{KeysArgs, listed};
 pub(crate) use files::read_histories;
 pub(crate) use sink::Sink;
+pub(crate) use watermark::{floor_note, report_floors};
 #[cfg(feature = "postgres")]
 pub(crate) use web3signer::{DbArgs, doubts, validators};
 

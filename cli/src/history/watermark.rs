@@ -6,10 +6,13 @@ use crate::confirm::confirmed;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::{Args, Subcommand};
+use consigner_api::client::ClusterClient;
 use consigner_api::client::records;
+use consigner_api::client::records::KeySelection;
 use consigner_api::wire::{
     HighMark, HighWatermarkChanged, Marks, Raised, RaisedValidator, ValidatorWatermarks, Watermarks,
 };
+use std::collections::BTreeMap;
 
 const EXAMPLES: &str = "Examples:
   consigner history watermark show --dir ./consigner-dev
@@ -139,7 +142,31 @@ fn print_marks(found: &Watermarks) {
         vec![line.pubkey.clone(), slot, source, target, if line.held { "yes" } else { "no" }.to_owned()]
     };
     output::print_table(&["VALIDATOR", "SLOT", "SOURCE", "TARGET", "KEY HELD"], found.data.iter().map(row));
+    floor_notes(found).for_each(|note| output::line(&note));
     output::line(&format!("high watermark: {}", high_text(found.high_watermark.as_ref())));
+}
+
+/// One line for each cause of a floor that is part of these watermarks.
+fn floor_notes(found: &Watermarks) -> impl Iterator<Item = String> {
+    let mut by_cause: BTreeMap<&str, (usize, &str)> = BTreeMap::new();
+    for floor in found.data.iter().filter_map(|line| line.floor.as_ref()) {
+        let (count, latest) = by_cause.entry(&floor.cause).or_default();
+        *count += 1;
+        *latest = (*latest).max(&floor.set_at);
+    }
+    by_cause.into_iter().map(|(cause, (count, latest))| floor_note(count, &format!("{cause} ({latest})")))
+}
+
+/// Says that an export holds more than was signed. `when` completes "set".
+pub(crate) fn floor_note(validators: usize, when: &str) -> String {
+    format!("note: for {validators} validators this includes a floor, set {when}; in an export it counts as signed")
+}
+
+/// Tells the operator about the floors in an export. The export is complete without that, so a failure is ignored.
+pub(crate) async fn report_floors(client: &ClusterClient, which: &KeySelection) {
+    if let Ok(found) = records::watermarks(client, which).await {
+        floor_notes(&found).for_each(|note| output::complain(&note));
+    }
 }
 
 fn cells(marks: &Marks) -> [String; 3] {

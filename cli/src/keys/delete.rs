@@ -6,6 +6,7 @@ use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
 use consigner_api::client::keys;
+use consigner_api::client::records::KeySelection;
 use consigner_api::wire::{Deletion, KeyStatus};
 use consigner_base::error::Context as _;
 use consigner_node::files;
@@ -50,6 +51,9 @@ pub(super) async fn main(args: &DeleteArgs) -> CommandResult {
         })?;
     }
     print(args, &public_keys, &deletion);
+    if args.slashing_protection_out.is_some() {
+        crate::history::report_floors(&client, &KeySelection::These(public_keys)).await;
+    }
     Ok(exit_code(&deletion))
 }
 

@@ -326,7 +326,7 @@ fn refusals_of_restores(drill: &Drill) {
     restore(&config, &["--backup", &text("damaged"), "--passphrase-file", &pass], "no backup of consigner");
     restore(&config, &["--survivor", &text("old")], "is not the data directory of a node");
     restore(&config, &["--survivor", &survivor, "--resume-at-epoch", "100"], "is too early");
-    restore(&config, &["--survivor", &survivor, "--resume-at-epoch", "9000000"], "never lowered again");
+    restore(&config, &["--survivor", &survivor, "--resume-at-epoch", "9000000"], "no validator would sign until then");
     restore(&config, &["--survivor", &survivor, "--resume-at-epoch", "42187501"], "begins at 2534-");
     let policy = text("policy.yaml");
     std::fs::write(&policy, "version: 1\nroles:\n  vc: {keys: all, operations: [duties]}\nclients: []\n").unwrap();

@@ -78,6 +78,10 @@ pub struct Config {
     pub preferred_leader: bool,
     /// The highest rules version that this node agrees to, if it holds the cluster back.
     pub rules_max: Option<NonZeroU32>,
+    /// Whether the ceiling and the gap rule apply, unless this is a development cluster.
+    pub clock_protection: bool,
+    /// Whether the cluster waits for its operator after a long gap; `None` leaves that to how it was formed.
+    pub pause_after_outage: Option<bool>,
     /// Log entries between snapshots.
     pub snapshot_every: u64,
     /// From the command line only: see [`consigner_raft::ClusterOptions::accept_digest`].
@@ -256,6 +260,8 @@ impl Resolver<'_> {
             token_listener: self.extra_listener(ListenerName::Token, &api.listener),
             preferred_leader: self.switch("raft.preferred-leader"),
             rules_max: NonZeroU32::new(self.number("raft.rules-max")),
+            clock_protection: self.switch("cluster.clock-protection"),
+            pause_after_outage: self.optional("cluster.pause-after-outage", values::switch),
             snapshot_every: self.number("raft.snapshot-every"),
             disk: self.disk(),
             archive: self.archive(),

@@ -128,6 +128,7 @@ pub(super) fn cluster_options(
         join_token: join_token::reader(config.node.join_token_file.clone()),
         rules_max: config.rules_max.map_or(consigner_rules::supported_rules(), NonZeroU32::get),
         accept_digest: config.accept_digest,
+        time: network::time_settings(config, chain),
         floor_at: Arc::new(move |ms| floor_of_running_epoch(clock.as_deref()?, ms)),
         on_fatal,
     }

@@ -90,6 +90,7 @@ async fn derive(config: ImportConfig) -> Result<Vec<ImportCandidate>> {
             secrets.extend(raw_secrets(path, config.loose)?);
         }
         let candidate = |secret: SecretKey| ImportCandidate {
+            justified: None,
             public_key: secret.public_key(),
             secret: secret.into(),
             history: None,

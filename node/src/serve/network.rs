@@ -3,7 +3,7 @@
 use crate::config::keys::Form;
 use crate::config::{Config, Diagnostics, NetworkConfig};
 use consigner_base::time;
-use consigner_raft::check_noted_network;
+use consigner_raft::{TimeSettings, check_noted_network};
 use consigner_rules::Network;
 use consigner_rules::network::{NetworkError, NetworkSpec};
 use consigner_rules::primitives::Root;
@@ -149,6 +149,16 @@ fn has_clock(config: &NetworkConfig, network: &Network) -> bool {
 #[must_use]
 pub fn clock(config: &NetworkConfig, network: &Arc<Network>) -> Option<Arc<Network>> {
     has_clock(config, network).then(|| network.clone())
+}
+
+/// A node's settings for the ceiling and the gap rule.
+#[must_use]
+pub fn time_settings(config: &Config, network: &Network) -> TimeSettings {
+    TimeSettings {
+        is_enabled: config.clock_protection && !config.is_development(),
+        clock: network.clock().filter(|_| has_clock(&config.network, network)),
+        pauses: config.pause_after_outage,
+    }
 }
 
 /// The description of the network that a node sends to its peers.

@@ -4,11 +4,12 @@
 //! durable. Nothing is retried: the first error of the log stops the node.
 
 use crate::consensus::raft_types::{self, Entry, LogId, StorageError, TypeConfig, Vote};
+use crate::peer::clocks::Clocks;
 use consigner_rules::codec;
 use consigner_storage::log::{Wal, WalError};
 use consigner_storage::{LogPosition, PastMarker};
 use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{LogState, OptionalSend, RaftLogReader, StorageIOError};
+use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError};
 use std::fmt::Debug;
 use std::io;
 use std::ops::RangeBounds;
@@ -30,6 +31,7 @@ pub struct LogStore {
     wal: Arc<Wal>,
     durable: Option<DurableSnapshot>,
     past: Option<Arc<PastMarker>>,
+    clocks: Option<Arc<Clocks>>,
     flushed: watch::Sender<Option<LogPosition>>,
 }
 
@@ -37,7 +39,7 @@ impl LogStore {
     /// A log whose purges wait for `durable`; `None` (the conformance suite) purges at once.
     pub fn new(wal: Arc<Wal>, durable: Option<DurableSnapshot>) -> Self {
         let (flushed, _) = watch::channel(wal.last());
-        Self { wal, durable, past: None, flushed }
+        Self { wal, durable, past: None, clocks: None, flushed }
     }
 
     /// The last entry known to be on disk, set from the next write on. The log may hold newer ones.
@@ -50,6 +52,18 @@ impl LogStore {
     #[must_use]
     pub fn with_past(self, past: Arc<PastMarker>) -> Self {
         Self { past: Some(past), ..self }
+    }
+
+    /// Tells `clocks` the time of each entry before it is written.
+    #[must_use]
+    pub fn with_clocks(self, clocks: Arc<Clocks>) -> Self {
+        Self { clocks: Some(clocks), ..self }
+    }
+
+    fn note_time(&self, entry: &Entry) {
+        if let (Some(clocks), EntryPayload::Normal(proposal)) = (&self.clocks, &entry.payload) {
+            clocks.stored(proposal.0.proposed_at_ms);
+        }
     }
 
     /// Blocks for a disk write, once in the life of a data directory.
@@ -130,6 +144,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let entries: Vec<_> = entries
             .into_iter()
+            .inspect(|entry| self.note_time(entry))
             .map(|entry| (raft_types::position(&entry.log_id), raft_types::encode_entry(&entry)))
             .collect();
         let last = entries.last().map(|(position, _)| *position);

@@ -10,10 +10,12 @@ pub mod state_machine;
 #[cfg(test)]
 mod state_machine_tests;
 
-use crate::consensus::raft_types::{Metrics, Raft, nodes};
+use crate::consensus::raft_types::{Metrics, NOBODY, Raft, Vote, VoteRequest, nodes};
 use crate::consensus::state_machine::SharedState;
 use crate::peer::wire::Voted;
 use crate::types::{Leadership, Member, Unavailable};
+use consigner_base::time::now_ms;
+use consigner_safety::lineage::branch_term;
 use consigner_storage::LogPosition;
 use consigner_storage::log::Wal;
 use openraft::{Membership, ServerState};
@@ -22,6 +24,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 /// This node's Raft instance, its log and its applied state.
+#[derive(Clone)]
 pub struct Consensus {
     pub raft: Raft,
     pub wal: Arc<Wal>,
@@ -87,6 +90,17 @@ impl Consensus {
                 || applied_meta.membership.nodes().next().is_some()
         });
         !applied && self.wal.vote().is_none() && self.wal.last().is_none()
+    }
+
+    /// Moves this node to the [`branch_term`], so that the next leader is elected above it.
+    pub async fn enter_branch_term(&self) {
+        let term = branch_term(now_ms());
+        let last_log_id = self.disk_position().0.as_ref().map(raft_types::log_id);
+        // openraft cannot be given a term, but takes that of a vote which it grants.
+        let response = self.raft.vote(VoteRequest { vote: Vote::new(term, NOBODY), last_log_id }).await;
+        if response.is_ok_and(|response| response.vote_granted) {
+            tracing::info!(term, "took the term from the clock, to outrank the log of an absent voter");
+        }
     }
 
     pub async fn make_snapshot(&self) {

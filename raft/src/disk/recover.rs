@@ -5,6 +5,7 @@
 use crate::consensus::log_store;
 use crate::consensus::raft_types::{self, NOBODY, Vote};
 use crate::consensus::state_machine::AppliedMeta;
+use crate::rejoin::guard::ROLLED_BACK;
 use crate::rejoin::incarnations::{PeerIncarnations, replacement_advice};
 use crate::rejoin::quorum::RejoinQuorum;
 use consigner_base::bail;
@@ -72,6 +73,13 @@ pub fn recover(path: &Path, node_id: u64, cluster_id: ClusterId, options: WalOpt
     let identity = NodeIdentity { node_id, cluster_id: cluster_id.0 };
     Phase::Log.begin(None);
     let dir = DataDir::open(Arc::new(RealDisk), path, identity).context(DATA_DIR)?;
+    if let Some(reason) = dir.note(ROLLED_BACK).read().context("the file `rolled-back` cannot be read")? {
+        bail!(
+            "{DATA_DIR}: an earlier start was told that it is rolled back: {}. If a majority of the nodes says this, use \
+             `consigner cluster restore --survivor DATA_DIR`",
+            reason.trim_end()
+        );
+    }
     let wal = dir.open_wal(options).context(LOG)?;
     let past = dir.past().context(DATA_DIR)?;
     let empty = wal.vote().is_none() && wal.last().is_none();

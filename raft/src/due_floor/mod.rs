@@ -1,8 +1,10 @@
-//! A cluster that continues although records may be lost raises every history to the current epoch before it signs.
+//! A cluster that continues although records may be lost sets a floor at the current epoch before it signs.
 //!
 //! This happens when a quorum restarts and none of its nodes can know that it has the newest log: one member is gone,
 //! and another was down or rolled back. Everything signed earlier is in the past by then and cannot conflict with a
 //! signature above the floor. The cost is one epoch of duties.
+//!
+//! The gap rule covers this case too, but not during an upgrade from rules 4 or in a cluster that has turned it off.
 
 pub mod raise;
 
@@ -22,8 +24,7 @@ pub const FLOOR_DUE: &str = "floor-due";
 pub const CLOCKS_APART_MAX: Duration = Duration::from_secs(12);
 
 /// The reason given for refusing requests while a floor is due.
-pub const FLOOR_IS_DUE: &str =
-    "records may be lost: the histories of all validators are being raised to the running epoch";
+pub const FLOOR_IS_DUE: &str = "records may be lost: a floor is being set at the current epoch";
 
 /// Maps a time in Unix milliseconds to the floor for that time; `None` if the network's genesis time is unknown.
 pub type FloorAt = Arc<dyn Fn(u64) -> Option<Floor> + Send + Sync>;
@@ -52,6 +53,11 @@ impl DueFloor {
         self.get().is_some()
     }
 
+    /// Whether a floor can be computed, which takes the genesis time.
+    pub fn has_clock(&self) -> bool {
+        self.by_clock(0).is_some()
+    }
+
     /// The floor for this machine's time plus `margins` times [`CLOCKS_APART_MAX`].
     fn by_clock(&self, margins: u64) -> Option<Floor> {
         let margin = clock::millis(CLOCKS_APART_MAX);
@@ -61,7 +67,7 @@ impl DueFloor {
     /// Durably records that the histories must reach `floor`. Blocks for a disk write.
     fn demand(&self, floor: Floor) -> io::Result<()> {
         let _one_at_a_time = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        let due = self.get().map_or(floor, |held| higher(held, floor));
+        let due = self.get().map_or(floor, |held| held.max(floor));
         if self.get() == Some(due) {
             return Ok(());
         }
@@ -87,10 +93,6 @@ impl DueFloor {
     fn announced(&self) -> MutexGuard<'_, BTreeMap<u64, Floor>> {
         self.announced.lock().unwrap_or_else(PoisonError::into_inner)
     }
-}
-
-fn higher(one: Floor, other: Floor) -> Floor {
-    Floor { slot: one.slot.max(other.slot), source: one.source.max(other.source), target: one.target.max(other.target) }
 }
 
 fn parse(body: &str) -> Option<Floor> {

@@ -1,15 +1,13 @@
 //! Raises the histories to a floor that is due, and announces it to the other members.
 
 use crate::cluster::Cluster;
-use crate::due_floor::{FLOOR_IS_DUE, higher};
-use crate::peer::error::CallError;
+use crate::due_floor::FLOOR_IS_DUE;
 use crate::peer::wire;
 use crate::types::{Leadership, Member};
 use consigner_base::error::one_line;
 use consigner_rules::command::Floor;
 use consigner_rules::state::Validator;
 use consigner_rules::{Command, State};
-use http::StatusCode;
 use std::io;
 use std::time::Duration;
 
@@ -51,8 +49,13 @@ fn is_below(validator: &Validator, floor: Floor) -> bool {
         || vote.is_none_or(|mark| mark.max_source < floor.source || mark.max_target < floor.target)
 }
 
-/// The commands that raise every history that is below the floor.
+/// The commands that are still needed to reach the floor. Older rules can only merge it into the histories.
 fn below(state: &State, floor: Floor) -> Vec<Command> {
+    if state.has_timeline() {
+        let is_reached = state.timeline().floor().is_some_and(|current| current.marks.reaches(&floor));
+        return if is_reached { Vec::new() } else { vec![Command::RaiseFloor(floor)] };
+    }
+
     let names = state.validators().filter(|(_, validator)| is_below(validator, floor)).map(|(name, _)| *name);
     names.map(|name| Command::ImportHistory(floor.as_import(name))).collect()
 }
@@ -61,26 +64,25 @@ impl Cluster {
     /// Why this node cannot report what was signed last, if it cannot.
     #[must_use]
     pub fn lacks_records(&self) -> Option<&'static str> {
-        if self.read(State::awaiting_floor) {
+        if self.read(State::awaits_first_resume) {
             return Some(
                 "this cluster was restored, and does not know what was signed after its backup: first set the floor \
                  (consigner cluster resume)",
             );
         }
-        self.floor.is_due().then_some(FLOOR_IS_DUE)
+        self.floor.is_due().then_some(FLOOR_IS_DUE).or_else(|| self.open_gap())
     }
 
     /// Whether all histories have reached the floor. The state proves nothing while entries remain to be applied.
     fn has_reached(&self, floor: Floor) -> bool {
-        self.liveness.lease.is_alive()
-            && !self.read(|state| state.validators().any(|(_, validator)| is_below(validator, floor)))
+        self.liveness.lease.is_alive() && self.read(|state| below(state, floor).is_empty())
     }
 
     async fn raise(&self, below: Vec<Command>) {
-        tracing::warn!(validators = below.len(), "records may be lost: histories are raised before anything is signed");
+        tracing::warn!("records may be lost: a floor is set before anything is signed");
         for chunk in below.chunks(CHUNK) {
             if let Err(error) = self.propose(chunk.to_vec(), RAISE_DEADLINE).await {
-                tracing::warn!(error = one_line(&error), "histories are not raised yet");
+                tracing::warn!(error = one_line(&error), "the floor is not set yet");
                 return;
             }
         }
@@ -92,7 +94,7 @@ impl Cluster {
             tracing::warn!(
                 slot = floor.slot,
                 epoch = floor.target,
-                "all histories are raised: nothing is signed up to this slot and epoch"
+                "the floor is set: nothing is signed up to this slot and epoch"
             );
         }
     }
@@ -139,16 +141,11 @@ impl Cluster {
         self.remember_floor(floor).await
     }
 
-    /// Announces the due floor and returns whether the member accepts it. Older versions cannot, and admit by their own
-    /// rule.
+    /// Announces the due floor and returns whether the member accepts it. `3fdeff2` cannot.
     pub(crate) async fn announce_floor(&self, node: u64, member: &Member) -> bool {
         let Some(floor) = self.floor.get() else { return true };
-        let is_accepted =
-            match self.peers.links.call((node, member), wire::FLOOR_DUE, &Some(floor), ANNOUNCE_DEADLINE).await {
-                Ok(is_taken) => is_taken,
-                Err(CallError::Refused { status: StatusCode::NOT_FOUND | StatusCode::TOO_EARLY, .. }) => true,
-                Err(_) => false,
-            };
+        let response = self.peers.links.call((node, member), wire::FLOOR_DUE, &Some(floor), ANNOUNCE_DEADLINE).await;
+        let is_accepted = response.unwrap_or(false);
         if is_accepted {
             self.floor.announced().insert(node, floor);
         }
@@ -160,7 +157,7 @@ impl Cluster {
     /// again.
     pub(crate) fn knows_of_floor(&self, candidate: u64) -> bool {
         let Some(floor) = self.floor.get() else { return true };
-        if self.floor.announced().get(&candidate).is_some_and(|announced| higher(*announced, floor) == *announced) {
+        if self.floor.announced().get(&candidate).is_some_and(|announced| announced.max(floor) == *announced) {
             return true;
         }
         let member = self.consensus.members().remove(&candidate);

@@ -10,7 +10,7 @@ use crate::clock;
 use crate::cluster::Cluster;
 use crate::keyring::TURN;
 use crate::peer::wire::{self, Settling};
-use crate::proposals::authorization::{AWAITING_FLOOR, Admit, Release};
+use crate::proposals::authorization::{Admit, Release, awaited_resume};
 use crate::types::{Member, Unavailable};
 use consigner_base::error::one_line;
 use consigner_rules::SignRequest;
@@ -100,8 +100,8 @@ impl Cluster {
     ) -> Result<Vec<Release>, Unavailable> {
         self.liveness.await_lease(Instant::now() + deadline).await?;
         self.read(|state| {
-            if state.awaiting_floor() {
-                return Err(Unavailable::because(AWAITING_FLOOR));
+            if let Some(reason) = awaited_resume(state) {
+                return Err(reason);
             }
             let release = |request: &&SignRequest| match admit(state, request) {
                 _ if !state.holds(&request.public_key) => Release::KeyGone,

@@ -20,6 +20,7 @@ use crate::liveness::renewal::keep_lease;
 use crate::local::LocalNode;
 use crate::membership::finish_joint_changes;
 use crate::options::ClusterOptions;
+use crate::peer::clocks::Clocks;
 use crate::peer::guard::PeerGuard;
 use crate::peer::headers::LocalIdentity;
 use crate::peer::link::Links;
@@ -28,6 +29,7 @@ use crate::peer::relay::lend_tunnels;
 use crate::peer::service::PeerService;
 use crate::peer::{Peers, wire};
 use crate::proposals::{Proposals, rules_version};
+use crate::rejoin::guard::ROLLED_BACK;
 use crate::rejoin::quorum::RejoinQuorum;
 use crate::rejoin::watch_voters::watch_voters;
 use crate::rejoin::{Rejoin, handshake, positions};
@@ -82,11 +84,21 @@ impl Cluster {
             lease: options.timing.lease,
         };
         let rejoin_quorum = std::mem::take(&mut recovered.rejoin_quorum);
-        let rejoin = Rejoin::new(Arc::clone(&recovered.incarnations), &rejoin_quorum, options.timing.lease);
+        let rolled_back = recovered.dir.note(ROLLED_BACK);
+        let rejoin =
+            Rejoin::new(Arc::clone(&recovered.incarnations), &rejoin_quorum, options.timing.lease, rolled_back);
+        let clocks = Arc::new(Clocks::new(Arc::clone(&wal)));
         let incarnations = || Arc::clone(&rejoin.incarnations);
-        let links =
-            Links::new(me.clone(), options.peer_tls, incarnations(), Arc::clone(&rejoin.guard), &options.on_fatal);
-        let log = LogStore::new(Arc::clone(&wal), Some(covered)).with_past(Arc::clone(&recovered.past));
+        let links = Links::new(
+            me.clone(),
+            options.peer_tls,
+            incarnations(),
+            Arc::clone(&rejoin.guard),
+            Arc::clone(&clocks),
+            &options.on_fatal,
+        );
+        let log =
+            LogStore::new(Arc::clone(&wal), Some(covered)).with_past(Arc::clone(&recovered.past)).with_clocks(clocks);
         let network = Network::new(Arc::clone(&links), Arc::clone(&wal), Arc::clone(&rejoin.acked), log.flushed());
         Phase::Replay.begin(Some(recovered.entries_to_replay()));
         let raft = Raft::new(options.node_id, config, network, log, machine).await.context("raft could not start")?;
@@ -100,10 +112,11 @@ impl Cluster {
             local: LocalNode {
                 member: Member { incarnation: recovered.boot.incarnation_hex(), ..options.member },
                 rules_max: options.rules_max.min(consigner_rules::supported_rules()),
+                time: options.time,
                 describe: options.describe,
                 join_token: options.join_token,
             },
-            proposals: Proposals::start(&consensus, &links, &options.on_fatal),
+            proposals: Proposals::start(&consensus, &links, options.time, &options.on_fatal),
             consensus,
             peers: Peers { links, guard },
             rejoin,

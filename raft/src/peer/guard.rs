@@ -3,7 +3,7 @@
 //! A caller can stop this node in only a few cases, and only if it has proved to be a member: see
 //! [`Refusal::is_fatal_here`].
 
-use crate::consensus::raft_types::{self, AppendRequest};
+use crate::consensus::raft_types::{self, AppendRequest, InstallRequest};
 use crate::consensus::state_machine::SharedState;
 use crate::peer::headers::LocalIdentity;
 use crate::peer::moved::Moved;
@@ -11,8 +11,9 @@ use crate::peer::refusal::Refusal;
 use crate::peer::wire;
 use crate::rejoin::incarnations::PeerIncarnations;
 use crate::types::Member;
+use consigner_rules::State;
 use consigner_storage::log::{Wal, WalError};
-use consigner_storage::{Boot, LogPosition};
+use consigner_storage::{Boot, LogPosition, snapshot_body};
 use http::HeaderMap;
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
@@ -212,6 +213,25 @@ impl PeerGuard {
         let last = self.wal.last();
         let committed = self.wal.committed();
         self.appends.check(self.me.node_id, from, append, (last, committed), |indexes| self.held(indexes))
+    }
+
+    /// Refuses a snapshot from another branch of the log. openraft would install it over committed records.
+    pub fn check_snapshot(&self, part: &InstallRequest) -> Result<(), Refusal> {
+        // Read first: whatever is applied by then is also committed.
+        let own = self.shared.read(|state| state.timeline().lineage().clone());
+        let end = part.meta.last_log_id.as_ref().map(raft_types::position);
+        let Some((end, committed)) = end.zip(self.wal.committed()) else { return Ok(()) };
+        if part.offset > 0 || end <= committed {
+            // Later parts follow a checked one, and openraft does not install a snapshot that is no newer.
+            return Ok(());
+        }
+
+        // A record that cannot be read stops the installation later, with a better message.
+        let Ok(start) = State::from_records(snapshot_body::first_record(&part.data)) else { return Ok(()) };
+        if end.index > committed.index && start.timeline().lineage().continues(&own) {
+            return Ok(());
+        }
+        Err(Refusal::AgreedIsLost { committed })
     }
 
     fn held(&self, indexes: RangeInclusive<u64>) -> Result<Held, WalError> {

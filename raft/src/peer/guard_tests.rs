@@ -5,8 +5,9 @@ use crate::peer::overlap;
 use crate::rejoin::incarnations::{BootOrder, BootRefusal};
 use crate::types::Member;
 use bytes::Bytes;
+use consigner_rules::command::{ClusterIdentity, Floor};
 use consigner_rules::primitives::ClusterId;
-use consigner_rules::{Command, CommandBatch, State};
+use consigner_rules::{Command, CommandBatch, Root, State};
 use consigner_storage::log::WalOptions;
 use consigner_storage::{DataDir, NodeIdentity, SimDisk};
 use http::{HeaderName, HeaderValue, StatusCode};
@@ -419,4 +420,35 @@ fn a_rewritten_entry_expels_only_its_author() {
     let refusal = Refusal::Rewritten { position: LogPosition { term: 3, node: 1, index: 9 }, is_ours: false };
     assert!(expels(1, refusal.status(), &refusal.to_string()));
     assert!(!expels(2, refusal.status(), &refusal.to_string()));
+}
+
+#[test]
+fn a_snapshot_from_another_branch_is_refused() {
+    let after = |commands: &[Command]| {
+        let identity =
+            ClusterIdentity { cluster_id: CLUSTER, network: String::new(), genesis_validators_root: Root([0; 32]) };
+        let mut state = State::default();
+        for command in [Command::Initialise(identity), Command::RaiseRules { version: 5 }].iter().chain(commands) {
+            state.apply(&CommandBatch { proposed_at_ms: 1, checkpoint: None, commands: vec![command.clone()] });
+        }
+        state
+    };
+    let branch = || Command::RaiseFloor(Floor { slot: 1, source: 1, target: 1 });
+
+    let log: Vec<Entry> = (0..=3).map(|index| entry(1, 2, index, proposal(1))).collect();
+    let shared = Arc::new(SharedState::new(after(&[Command::RenewPolicy]), AppliedMeta::default()));
+    let guard = PeerGuard { shared, ..guard(&[], &log) };
+    guard.wal.save_committed(guard.wal.last());
+
+    for (commands, index, is_accepted) in [
+        ([Command::RenewPolicy, branch()], 4, true),
+        ([branch(), Command::RenewPolicy], 4, false),
+        ([Command::RenewPolicy, Command::RenewPolicy], 3, false),
+    ] {
+        let last_log_id = Some(LogId::new(CommittedLeaderId::new(2, 2), index));
+        let meta = raft_types::SnapshotMeta { last_log_id, ..Default::default() };
+        let data = snapshot_body::encode(after(&commands).records());
+        let part = InstallRequest { vote: Vote::new_committed(2, 2), meta, offset: 0, data, done: true };
+        assert_eq!(guard.check_snapshot(&part).is_ok(), is_accepted, "{commands:?}");
+    }
 }

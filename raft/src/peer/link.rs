@@ -3,6 +3,7 @@
 //! An answer is used only if it comes from an admitted start of that member. A peer that refuses this node for good
 //! stops it.
 
+use crate::peer::clocks::Clocks;
 use crate::peer::error::CallError;
 use crate::peer::headers::{LocalIdentity, named, sender, value};
 use crate::peer::latency::{Latencies, Work};
@@ -55,6 +56,8 @@ pub struct Links {
     myself: Weak<Self>,
     /// How long the peers take to answer.
     pub latencies: Latencies,
+    /// The time here and at the peers.
+    pub clocks: Arc<Clocks>,
     /// Link quality.
     pub probes: Probes,
     /// Number of the next call.
@@ -76,6 +79,7 @@ impl Links {
         tls: Arc<ClientConfig>,
         incarnations: Arc<PeerIncarnations>,
         rejoin_guard: Arc<RejoinGuard>,
+        clocks: Arc<Clocks>,
         on_fatal: &OnFatal,
     ) -> Arc<Self> {
         let on_fatal = Arc::clone(on_fatal);
@@ -90,6 +94,7 @@ impl Links {
             tunnels: Tunnels::default(),
             myself: myself.clone(),
             latencies: Latencies::default(),
+            clocks,
             probes: Probes::default(),
             sequence: AtomicU64::new(1),
             seen: Mutex::default(),
@@ -194,13 +199,15 @@ impl Links {
             return Err(CallError::Expelled { node, reason: "this node takes no part any more".to_owned() });
         }
         self.check_answer((node, member), path, &answer)?;
+        self.clocks.note(node, answer.headers(), wire::is_raft(path) && answer.status() == StatusCode::OK);
         self.check_time((node, member), known, answer.headers())?;
         if answer.status() != StatusCode::OK {
             let status = answer.status();
             let reason = String::from_utf8_lossy(answer.body()).into_owned();
             // A node that is only being identified may not be a member, and may belong to an earlier cluster.
             let is_member = path != wire::IDENTIFY && sender(answer.headers()) == Some(node);
-            if expels(self.me.node_id, status, &reason) && is_member && named(answer.headers()).is_some() {
+            let is_credible = is_member && named(answer.headers()).is_some() && self.clocks.believes(node);
+            if is_credible && expels(self.me.node_id, status, &reason) {
                 self.expelled(node, &reason);
                 return Err(CallError::Expelled { node, reason });
             }
@@ -233,14 +240,14 @@ impl Links {
     /// Handles a peer's verdict that this node must not continue under its id.
     pub fn expelled(&self, by: u64, reason: &str) {
         let reason = format!("node {by} does not let this node take part: {reason}");
-        self.rejoin_guard.expel(&reason);
+        self.rejoin_guard.expel_for_good(&reason);
         (self.on_fatal)(&reason);
     }
 
     /// Handles a rollback of this process. It stops taking part at once, and exits after the others have had time to
     /// see the rollback in its answers, because an operator reads their logs.
     pub fn put_back(self: &Arc<Self>, by: u64, reason: String) {
-        self.rejoin_guard.expel(&reason);
+        self.rejoin_guard.expel_for_good(&reason);
         let links = Arc::clone(self);
         tokio::spawn(async move {
             tokio::time::sleep(SHOW_ITSELF).await;
@@ -322,7 +329,8 @@ impl Links {
         let lease = headers.get(wire::HEADER_LEASE).and_then(|lease| lease.to_str().ok()?.parse().ok());
         calls.lease = lease.map_or(Duration::ZERO, Duration::from_millis);
         drop(seen);
-        self.check_own_time(headers)
+        self.clocks.note(from, headers, false);
+        self.check_own_time(from, headers)
     }
 
     /// The longest serving lease of this node and all that have called it.
@@ -357,11 +365,13 @@ impl Links {
 
     /// Fails if a peer has seen more calls from this start than it has made: then this process was rolled back together
     /// with its memory.
-    fn check_own_time(&self, headers: &HeaderMap) -> Result<(), String> {
+    fn check_own_time(&self, peer: u64, headers: &HeaderMap) -> Result<(), String> {
         let said = headers.get(wire::HEADER_SEEN).and_then(|seen| seen.to_str().ok()?.split_once('/'));
         let Some((tag, number)) = said else { return Ok(()) };
         let next = self.sequence.load(Ordering::Relaxed);
-        if number.parse().is_ok_and(|seen| is_put_back((tag, seen), (&self.me.boot.tag(), next))) {
+        if number.parse().is_ok_and(|seen| is_put_back((tag, seen), (&self.me.boot.tag(), next)))
+            && self.clocks.believes(peer)
+        {
             return Err(BootRefusal::PutBack { node: self.me.node_id }.to_string());
         }
         Ok(())
@@ -375,7 +385,7 @@ impl Links {
         known: Option<(Boot, u64)>,
         headers: &HeaderMap,
     ) -> Result<(), CallError> {
-        if let Err(reason) = self.check_own_time(headers) {
+        if let Err(reason) = self.check_own_time(node, headers) {
             self.put_back(node, reason.clone());
             return Err(CallError::Expelled { node, reason });
         }
@@ -401,6 +411,7 @@ impl Links {
             incarnation,
             (HeaderName::from_static(wire::HEADER_SEQUENCE), HeaderValue::from(number)),
             (HeaderName::from_static(wire::HEADER_LEASE), value(&self.me.lease.as_millis().to_string())),
+            self.clocks.header(),
         ];
         headers.extend(self.seen_header(to));
         if !member.incarnation.is_empty() {

@@ -198,9 +198,13 @@ impl Peer {
 /// A refusal (another cluster, two processes of one id) is not worth an immediate retry either.
 fn transport_error<E: std::error::Error>(error: &CallError) -> RpcError<E> {
     match error {
-        // The peer or this node is starting. That ends soon, and is logged elsewhere if it does not.
+        // The peer or this node is starting, or has a wrong clock. That is logged elsewhere if it lasts.
         CallError::Refused {
-            status: StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY | StatusCode::TOO_MANY_REQUESTS,
+            status:
+                StatusCode::PRECONDITION_FAILED
+                | StatusCode::SERVICE_UNAVAILABLE
+                | StatusCode::TOO_EARLY
+                | StatusCode::TOO_MANY_REQUESTS,
             ..
         }
         | CallError::Stranger { .. }

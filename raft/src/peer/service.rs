@@ -4,13 +4,16 @@ use crate::archive::OutboxTaskError;
 use crate::cluster::Cluster;
 use crate::consensus::raft_types::{self, AppendResponse, InstallRequest, VoteRequest};
 use crate::due_floor::FLOOR_IS_DUE;
+use crate::peer::clocks::Stamp;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
 use crate::peer::wire;
 use bytes::Bytes;
 use consigner_base::error::one_line;
+use consigner_base::time::now_ms;
 use consigner_net::{LogThrottle, Peer, TunnelAcceptor};
 use consigner_rules::codec;
+use consigner_safety::clock::clocks_agree;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, Limited};
 use hyper::body::Incoming;
@@ -83,17 +86,18 @@ impl PeerService {
         }
         let (parts, body) = request.into_parts();
         let me = self.cluster.peers.links.me();
+        let own_headers = || me.headers().into_iter().chain([self.cluster.peers.links.clocks.header()]);
         let path = parts.uri.path();
         let (answered, headers) = match self.cluster.peers.guard.admit(&name, &parts.headers, path) {
             // A caller that is not admitted is refused before a byte of the body is read.
             Err(refusal) => {
-                let headers = if refusal.is_to_stranger() { vec![me.node_header()] } else { me.headers().into() };
+                let headers = if refusal.is_to_stranger() { vec![me.node_header()] } else { own_headers().collect() };
                 (Err(self.refused(&name, refusal)), headers)
             }
             Ok(from) => {
                 let answered = self.answer_member(&name, from, &parts.headers, path, body).await;
                 let links = &self.cluster.peers.links;
-                (answered, me.headers().into_iter().chain(links.time_headers(from.node)).collect())
+                (answered, own_headers().chain(links.time_headers(from.node)).collect())
             }
         };
         let (status, body) = match answered {
@@ -121,6 +125,9 @@ impl PeerService {
                 Refused(StatusCode::SERVICE_UNAVAILABLE, reason)
             })?;
         }
+        if wire::is_raft(path) || path == wire::PING {
+            self.check_clock(headers)?;
+        }
         if path == wire::VOTE {
             // Before the rejoin guard is checked, because it may close during the wait.
             self.cluster.liveness.elections.outwait_lease().await;
@@ -143,12 +150,23 @@ impl PeerService {
         }
     }
 
+    /// A node with a wrong clock can neither lead nor follow, so it counts as one node down.
+    fn check_clock(&self, headers: &HeaderMap) -> Result<(), Refused> {
+        let is_apart = Stamp::read(headers).is_some_and(|stamp| !clocks_agree(stamp.report.clock_ms, now_ms()));
+        if is_apart && self.cluster.read(|state| self.cluster.local.time.needs_agreed_time(state)) {
+            let reason = "the clocks of the two nodes differ, or the call was delayed";
+            return Err(Refused(StatusCode::PRECONDITION_FAILED, reason.to_owned()));
+        }
+        Ok(())
+    }
+
     async fn answer_rare(&self, name: &str, from: Admitted, path: &str, body: Bytes) -> Result<Bytes, Refused> {
         let cluster = &self.cluster;
         match path {
             wire::VOTE => self.vote(from.node, read(&body)?).await,
             wire::SNAPSHOT => {
                 let part = read::<InstallRequest>(&body)?;
+                cluster.peers.guard.check_snapshot(&part).map_err(|refusal| self.refuse_append(from, &refusal))?;
                 cluster.liveness.elections.heard(&part.vote, cluster.liveness.elections.now(), false);
                 answer(&cluster.consensus.raft.install_snapshot(part).await)
             }
@@ -206,8 +224,7 @@ impl PeerService {
             metrics::counter!("consigner_peer_boot_refusals_total", "reason" => refusal.name()).increment(1);
         }
         if refusal.is_fatal_here() {
-            self.cluster.rejoin.guard.expel(&refusal.to_string());
-            self.cluster.tasks.stop_for(&refusal);
+            self.stop_for(&refusal);
         } else if let Refusal::OtherDisk { .. } = &refusal {
             let mut logged_at = self.logged_at.lock().unwrap_or_else(PoisonError::into_inner);
             if logged_at.is_none_or(|logged_at| logged_at.elapsed() >= LOG_EVERY) {
@@ -225,6 +242,15 @@ impl PeerService {
             }
         }
         Refused(status, refusal.to_string())
+    }
+
+    fn stop_for(&self, refusal: &Refusal) {
+        if matches!(refusal, Refusal::Outgrown { .. } | Refusal::Rewritten { .. }) {
+            self.cluster.rejoin.guard.expel_for_good(&refusal.to_string());
+        } else {
+            self.cluster.rejoin.guard.expel(&refusal.to_string());
+        }
+        self.cluster.tasks.stop_for(refusal);
     }
 
     /// Off the async threads: the join token is read from its file.
@@ -246,11 +272,10 @@ impl PeerService {
         answer(&self.cluster.rows_for_peer(read(body)?).await.map_err(failed)?)
     }
 
-    /// Logs why an append is refused. This node stops only if it is the one that was rolled back.
+    /// Logs why an append or a snapshot is refused. This node stops only if it is the one that was rolled back.
     fn refuse_append(&self, from: Admitted, refusal: &Refusal) -> Refused {
         if refusal.is_fatal_here() {
-            self.cluster.rejoin.guard.expel(&refusal.to_string());
-            self.cluster.tasks.stop_for(refusal);
+            self.stop_for(refusal);
         }
         if let Refusal::LostLog { .. } = refusal {
             metrics::counter!("consigner_raft_lost_log_refusals_total").increment(1);

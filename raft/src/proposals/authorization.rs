@@ -1,6 +1,7 @@
 //! The possible answers to a sign request.
 
 use crate::types::{Logged, Unavailable};
+use consigner_base::time::format_ms;
 use consigner_rules::{Root, SignRequest, State, Unslashable, Verdict, Violation};
 
 /// What a follower does with a request that only the leader can order.
@@ -78,9 +79,21 @@ pub enum Authorization {
     Local(Unslashable),
 }
 
-/// Why a restored cluster signs nothing yet, and the remedy.
-pub const AWAITING_FLOOR: &str = "the cluster was restored and signs nothing until `consigner cluster resume \
-                                  --at-epoch N` has raised all histories";
+/// Why the cluster signs nothing until its operator resumes it, if that is so.
+pub fn awaited_resume(state: &State) -> Option<Unavailable> {
+    if state.awaits_first_resume() {
+        return Some(Unavailable::because(
+            "the cluster was restored and signs nothing until `consigner cluster resume --at-epoch N` has set a floor",
+        ));
+    }
+
+    Some(Unavailable::because(format!(
+        "the cluster is paused: its log has a gap of over an hour, from {}, and its keys may sign elsewhere by now. Check \
+         the clocks, delete any key in `consigner keys list` that was moved, then run `consigner cluster resume \
+         --at-epoch now`",
+        format_ms(state.timeline().paused_since_ms()?)
+    )))
+}
 
 /// Whether a signature may be released.
 #[derive(Debug, Clone, PartialEq, Eq)]

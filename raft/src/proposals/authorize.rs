@@ -3,7 +3,7 @@
 use crate::cluster::Cluster;
 use crate::peer::latency::Work;
 use crate::peer::wire::{self, Failure};
-use crate::proposals::authorization::{AWAITING_FLOOR, Admit, Authorization, AuthorizeError, Routing};
+use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, Routing};
 use crate::proposals::batcher::name_bytes_max;
 use crate::proposals::screen::{Progress, Screened};
 use crate::proposals::trace;
@@ -214,7 +214,9 @@ fn judged(
         Ruling::Safe | Ruling::Repeat => Ok(Authorization::Agreed(logged)),
         Ruling::Refused(violation) => Err(AuthorizeError::Refused { violation, log_index: logged.index }),
         Ruling::UnknownKey => Err(AuthorizeError::UnknownKey(intent.public_key)),
-        Ruling::AwaitingFloor => Err(AuthorizeError::unavailable(AWAITING_FLOOR)),
+        Ruling::AwaitingFloor => Err(AuthorizeError::unavailable(
+            "the cluster signs nothing until `consigner cluster resume`; `consigner cluster status` says why",
+        )),
         Ruling::Stale { policy_version } => return Err(Setback::Stale(policy_version)),
     })
 }

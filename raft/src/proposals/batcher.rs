@@ -9,12 +9,14 @@ use crate::consensus::state_machine::SharedState;
 use crate::peer::latency::{Work, turn};
 use crate::peer::link::Links;
 use crate::peer::wire::Failure;
+use crate::proposals::entry_time::EntryClock;
 use crate::tasks::supervise;
 use crate::types::{Logged, OnFatal};
 use consigner_base::time::now_ms;
 use consigner_rules::command::COMMAND_BYTES_MAX;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{Command, CommandBatch, Outcome, SignBatch, SignIntent, codec};
+use consigner_safety::clock::clocks_agree;
 use openraft::raft::ClientWriteResult;
 use std::collections::VecDeque;
 use std::pin::pin;
@@ -36,7 +38,7 @@ const OTHERS_WAITING_MAX: usize = 8_192;
 const BATCH_COMMANDS_MAX: usize = 1_024;
 const _: () = assert!(SignBatch::KEYS_MAX <= BATCH_COMMANDS_MAX);
 
-/// Encoded bytes of a batch besides its commands.
+/// Encoded bytes of a batch besides its commands, a note on its time included.
 const BATCH_OVERHEAD: usize = 256;
 
 /// Encoded bytes of an intent besides the client's name, at most.
@@ -102,10 +104,15 @@ pub struct Batcher {
 
 impl Batcher {
     /// Starts the batcher.
-    /// `lease` bounds how old a quorum's acknowledgement may be for a leader to propose at all.
-    pub fn start(raft: Raft, shared: Arc<SharedState>, links: Arc<Links>, lease: Duration, on_fatal: &OnFatal) -> Self {
+    pub fn start(
+        raft: Raft,
+        shared: Arc<SharedState>,
+        links: Arc<Links>,
+        clock: EntryClock,
+        on_fatal: &OnFatal,
+    ) -> Self {
         let (batcher, queue) = Self::new();
-        supervise("batcher", on_fatal, Worker { raft, shared, links, lease }.run(queue));
+        supervise("batcher", on_fatal, Worker { raft, shared, links, clock }.run(queue));
         batcher
     }
 
@@ -215,11 +222,11 @@ struct Worker {
     raft: Raft,
     shared: Arc<SharedState>,
     links: Arc<Links>,
-    lease: Duration,
+    clock: EntryClock,
 }
 
 impl Worker {
-    async fn run(self, mut queue: Queue) {
+    async fn run(mut self, mut queue: Queue) {
         while let Some(batch) = queue.next().await {
             self.propose(batch).await;
         }
@@ -228,7 +235,7 @@ impl Worker {
     fn lacks_quorum(&self) -> bool {
         let metrics = self.raft.metrics();
         let since = metrics.borrow().millis_since_quorum_ack;
-        since.is_some_and(|millis| Duration::from_millis(millis) > self.lease + self.turn())
+        since.is_some_and(|millis| Duration::from_millis(millis) > self.links.me().lease + self.turn())
     }
 
     /// How long an entry keeps the next waiting at most.
@@ -243,14 +250,25 @@ impl Worker {
 
     /// Hands one entry to openraft, in this task so that entries keep the order of their commands, and awaits its
     /// answer in another.
-    async fn propose(&self, Batch { commands, replies, place, slot }: Batch) {
+    async fn propose(&mut self, Batch { mut commands, mut replies, place, slot }: Batch) {
         if self.lacks_quorum() {
             // A partitioned leader's log must not fill with intents that nobody awaits by the time it reconnects.
             return answer_all(replies, &Failure::Unknown);
         }
         metrics::histogram!("consigner_batch_commands").record(f64::from(u32::try_from(commands.len()).unwrap_or(0)));
+
+        let (proposed_at_ms, note) = match self.clock.next().await {
+            Ok(time) => time,
+            Err(failure) => return answer_all(replies, &failure),
+        };
+        if let Some(note) = note {
+            commands.insert(0, Command::NoteTime(note));
+            // Nobody waits for its outcome.
+            replies.insert(0, (1, oneshot::channel().0));
+        }
+
         let checkpoint = self.shared.checkpoint();
-        let batch = CommandBatch { proposed_at_ms: now_ms(), checkpoint, commands };
+        let batch = CommandBatch { proposed_at_ms, checkpoint, commands };
         let began = Instant::now();
         match self.raft.client_write_ff(Proposal(Arc::new(batch))).await {
             Err(_) => answer_all(replies, &Failure::Stopping),
@@ -268,6 +286,8 @@ impl Worker {
                     drop(slot);
                     metrics::histogram!("consigner_agreement_duration_seconds").record(began.elapsed().as_secs_f64());
                     match agreed {
+                        // A machine that was reverted with its memory finishes an entry from before the gap.
+                        Ok(_) if !clocks_agree(proposed_at_ms, now_ms()) => answer_all(replies, &Failure::Unknown),
                         Ok(outcomes) => answer_each(replies, outcomes),
                         Err(failure) => answer_all(replies, &failure),
                     }

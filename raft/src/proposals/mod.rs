@@ -4,6 +4,7 @@ pub mod authorization;
 pub mod authorize;
 mod barrier;
 pub mod batcher;
+mod entry_time;
 pub mod forward;
 pub mod order;
 pub mod propose;
@@ -16,9 +17,10 @@ use crate::consensus::Consensus;
 use crate::peer::link::Links;
 use crate::peer::wire::Failure;
 use crate::proposals::batcher::Batcher;
+use crate::proposals::entry_time::EntryClock;
 use crate::proposals::forward::Forwarder;
 use crate::proposals::single_flight::SingleFlight;
-use crate::types::OnFatal;
+use crate::types::{OnFatal, TimeSettings};
 use std::sync::Arc;
 
 /// The queues in front of the log.
@@ -35,10 +37,11 @@ pub struct Proposals {
 
 impl Proposals {
     /// Starts the batcher and the forwarder.
-    pub fn start(consensus: &Consensus, links: &Arc<Links>, on_fatal: &OnFatal) -> Self {
+    pub fn start(consensus: &Consensus, links: &Arc<Links>, time: TimeSettings, on_fatal: &OnFatal) -> Self {
         let applied = Arc::clone(&consensus.applied);
+        let clock = EntryClock::new(consensus.clone(), Arc::clone(links), time);
         Self {
-            batcher: Batcher::start(consensus.raft.clone(), applied, Arc::clone(links), links.me().lease, on_fatal),
+            batcher: Batcher::start(consensus.raft.clone(), applied, Arc::clone(links), clock, on_fatal),
             forwarder: Forwarder::start(Arc::clone(links), on_fatal),
             barriers: SingleFlight::default(),
             confirmations: SingleFlight::default(),

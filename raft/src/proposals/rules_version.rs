@@ -100,6 +100,11 @@ impl Cluster {
         lacking(&self.rules_known().await, needed)
     }
 
+    /// Whether commands of these rules can be proposed: the cluster has them, or is about to.
+    pub async fn supports_rules(&self, needed: u32) -> bool {
+        self.read(|state| state.rules_version()) >= needed || self.members_lacking_rules(needed).await.is_empty()
+    }
+
     /// Asks every member, voters and learners.
     async fn rules_known(&self) -> MemberRules {
         let known = |status: NodeStatus| status.rules_max.max(RULES_IF_UNREPORTED);

@@ -1,7 +1,7 @@
 //! What a node decides about sign requests before it asks the log: policy, key and chain, in one look at the state.
 
 use crate::cluster::Cluster;
-use crate::proposals::authorization::{AWAITING_FLOOR, Admit, Authorization, AuthorizeError};
+use crate::proposals::authorization::{Admit, Authorization, AuthorizeError, awaited_resume};
 use crate::types::Unavailable;
 use consigner_rules::message::SignPath;
 use consigner_rules::slashing::AgreedDuty;
@@ -120,9 +120,11 @@ fn look(
     if let Some(got) = request.genesis_validators_root.filter(|got| *got != expected) {
         return Err(AuthorizeError::OtherChain { expected, got });
     }
+    if let Some(reason) = awaited_resume(state) {
+        return Err(reason.into());
+    }
     match (&request.path, request.unslashable()) {
         (SignPath::Agreed(duty), _) => Ok(Progress::Open(*duty)),
-        (SignPath::Local(_), _) if state.awaiting_floor() => Err(AuthorizeError::unavailable(AWAITING_FLOOR)),
         (SignPath::Local(_), Some(unslashable)) => Ok(Progress::Done(Ok(Authorization::Local(unslashable)))),
         // `unslashable` answers `Some` for every local path; without one there is no authorization.
         (SignPath::Local(_), None) => {

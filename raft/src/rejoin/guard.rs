@@ -3,15 +3,20 @@
 use crate::clock;
 use crate::consensus::raft_types::LogId;
 use crate::types::Member;
-use consigner_storage::LogPosition;
+use consigner_storage::{LogPosition, Note};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use tokio::sync::Notify;
 
+/// The file that keeps a node from starting once it has been told of its rollback.
+pub const ROLLED_BACK: &str = "rolled-back";
+
 /// Closed at a start, opened by the join handshake or by the operator, and closed for good when this node is expelled.
-#[derive(Debug, Default)]
+#[derive(Default)]
 pub struct RejoinGuard {
+    /// [`ROLLED_BACK`], until it is written.
+    note: Mutex<Option<Note>>,
     is_open: AtomicBool,
     waiting: Mutex<Waiting>,
     /// The rejoin guard opened or shut for good, or this start must be announced again.
@@ -82,6 +87,12 @@ impl RejoinGuard {
         guard
     }
 
+    /// Names the file that [`Self::expel_for_good`] writes.
+    #[must_use]
+    pub fn with_note(self, note: Note) -> Self {
+        Self { note: Mutex::new(Some(note)), ..self }
+    }
+
     /// Whether this node may vote, stand, and take appends.
     pub fn is_open(&self) -> bool {
         self.is_open.load(Ordering::Acquire)
@@ -105,7 +116,18 @@ impl RejoinGuard {
         self.lock().expelled.is_some()
     }
 
-    /// Closes it for good.
+    /// Closes it for later starts too: by then the peer that noticed the rollback may be gone. Blocks for a disk write.
+    pub fn expel_for_good(&self, reason: &str) {
+        self.expel(reason);
+
+        // The lock keeps a second caller from ending the process during the write.
+        let mut note = self.note.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(Err(error)) = note.take().map(|note| note.write(&format!("{reason}\n"))) {
+            tracing::error!(%error, "could not record the rollback on the disk; do not start this node again");
+        }
+    }
+
+    /// Closes it until the process ends.
     pub fn expel(&self, reason: &str) {
         let mut waiting = self.lock();
         waiting.expelled.get_or_insert_with(|| reason.to_owned());

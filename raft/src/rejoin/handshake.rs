@@ -5,7 +5,7 @@
 
 use super::acked::Behind;
 use super::quorum::RejoinQuorum;
-use super::round::{HelloAnswer, Round, is_apart, unsure};
+use super::round::{HelloAnswer, Round, able_to_set_floor, obstacle, unsure};
 use crate::clock;
 use crate::cluster::Cluster;
 use crate::consensus::log_store;
@@ -106,7 +106,8 @@ impl Cluster {
             }
             let mut reason = round.describe();
             if let Some(waited) = waited {
-                reason = unsure(&reason, UNKNOWN_MAX.saturating_sub(waited), &heard.holdings);
+                let is_possible = self.floor.has_clock() && rejoin_quorum.is_enough(&able_to_set_floor(&heard));
+                reason = unsure(&reason, is_possible.then(|| UNKNOWN_MAX.saturating_sub(waited)), &heard);
             }
             let pause = pauses.next_pause();
             if pause >= PAUSE_MAX {
@@ -169,6 +170,7 @@ impl Cluster {
             "going on although records may be lost: validators sign from the next epoch on; if a disk was put back, keys that \
              were deleted since may be there again: see `consigner keys list`"
         );
+        self.consensus.enter_branch_term().await;
         self.rejoin.guard.open(None);
         true
     }
@@ -177,15 +179,15 @@ impl Cluster {
     /// node helps to elect it. A clock far from the others' would make the floor too low, or silence all validators for
     /// days.
     async fn demand_floor_with(&self, rejoin_quorum: &RejoinQuorum, heard: &Responses) -> bool {
-        let is_apart = |node: &&u64| heard.holdings.get(node).is_some_and(is_apart);
-        if let Some(node) = heard.welcomed.iter().find(is_apart) {
-            tracing::error!(node, "histories cannot be raised: the clocks of this node and that one differ; set them");
+        let able = able_to_set_floor(heard);
+        if !rejoin_quorum.is_enough(&able) {
+            tracing::error!("{}", obstacle(heard));
             return false;
         }
         if !self.demand_floor().await {
             return false;
         }
-        let asked = rejoin_quorum.others().filter(|(id, _)| heard.welcomed.contains(id));
+        let asked = rejoin_quorum.others().filter(|(id, _)| able.contains(id));
         let announced = asked.map(|(id, member)| async move { self.announce_floor(id, member).await.then_some(id) });
         let announced = futures::future::join_all(announced).await.into_iter().flatten().collect();
         rejoin_quorum.is_enough(&announced)
@@ -197,11 +199,12 @@ impl Cluster {
         match called {
             Ok(wire::Holdings { last, is_complete, is_floor_due, clock_ms }) => {
                 let ahead_ms = i64::try_from(clock_ms).unwrap_or(0) - i64::try_from(now_ms()).unwrap_or(0);
-                Some(Holdings { last, is_complete, is_floor_due, ahead_ms })
+                Some(Holdings { last, is_complete, is_floor_due, is_legacy: false, ahead_ms })
             }
-            // An older version, which admits by its own rule.
+            // An older version. It is ready only under a live lease, and then it holds every record.
             Err(CallError::Refused { status: StatusCode::NOT_FOUND | StatusCode::TOO_EARLY, .. }) => {
-                Some(Holdings { is_complete: true, ..Holdings::default() })
+                let status = self.status_within(node, member, HELLO_DEADLINE).await.ok()?;
+                Some(Holdings { is_complete: status.ready, is_legacy: true, ..Holdings::default() })
             }
             Err(_) => None,
         }
@@ -243,6 +246,9 @@ impl Cluster {
         let called = self.peers.links.call((node, member), wire::HELLO, &question, deadline).await;
         match called {
             Ok(Greeting::Welcome(welcome)) => self.learn(node, welcome).await,
+            Ok(Greeting::Behind { reason, .. }) if !self.peers.links.clocks.believes(node) => {
+                HelloAnswer::Silent(reason)
+            }
             Ok(Greeting::Behind { floor, term, reason }) => {
                 // The request may have been overtaken in flight; the disk's current state decides.
                 let last = self.consensus.disk_position().0;
@@ -274,6 +280,10 @@ impl Cluster {
     async fn learn(&self, from: u64, welcome: Welcome) -> HelloAnswer {
         let me = self.node_id();
         self.peers.guard.learn_members(from, welcome.members);
+        if !self.peers.links.clocks.believes(from) {
+            return HelloAnswer::Welcome;
+        }
+
         let members: BTreeSet<u64> = self.consensus.members().into_keys().collect();
         let incarnations: Vec<(u64, Boot)> = welcome
             .boots
@@ -346,6 +356,7 @@ impl Cluster {
         }
         if self.demand_floor_with(&rejoin_quorum, &heard).await {
             tracing::error!("the member with the newest log is gone: validators sign from the next epoch on");
+            self.consensus.enter_branch_term().await;
             self.rejoin.guard.open(None);
             return None;
         }

@@ -6,13 +6,13 @@
 //!                  -> admits: remembers the start on its disk, and answers with the starts that it knows
 //! a quorum with this node has admitted it, and no member that answers has refused
 //!   -> one of them holds every committed record, or all voters were heard -> the guard opens
-//!   -> nobody can know -> after a while the guard opens, and every history is raised first ([`crate::due_floor`])
+//!   -> nobody can know -> after a while the guard opens, and a floor is set first ([`crate::due_floor`])
 //! ```
 //! Until then this node grants no vote, does not stand, and takes no append or snapshot. A refused node stops with the
 //! reason and the remedy. Nothing here needs a leader: all nodes may start at once.
 //!
-//! No peer can notice that every disk with a record was rolled back, or that a single node was. `restore` and its floor
-//! are for that.
+//! No peer can notice that every disk with a record was rolled back, or that a single node was. The gap rule
+//! ([`consigner_safety::timeline`]) covers those.
 
 pub mod acked;
 pub mod completeness;
@@ -31,6 +31,7 @@ use crate::rejoin::completeness::Completeness;
 use crate::rejoin::guard::RejoinGuard;
 use crate::rejoin::incarnations::PeerIncarnations;
 use crate::rejoin::quorum::RejoinQuorum;
+use consigner_storage::Note;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -44,9 +45,9 @@ pub struct Rejoin {
 
 impl Rejoin {
     /// The guard starts closed, unless the disk knows no members to ask.
-    pub fn new(incarnations: Arc<PeerIncarnations>, quorum: &RejoinQuorum, lease: Duration) -> Self {
+    pub fn new(incarnations: Arc<PeerIncarnations>, quorum: &RejoinQuorum, lease: Duration, rolled_back: Note) -> Self {
         Self {
-            guard: Arc::new(RejoinGuard::new(quorum.is_empty())),
+            guard: Arc::new(RejoinGuard::new(quorum.is_empty()).with_note(rolled_back)),
             incarnations,
             acked: Arc::new(AckedPositions::new(quorum.noted().clone())),
             completeness: Completeness::new(lease),

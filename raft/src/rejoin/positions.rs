@@ -1,6 +1,6 @@
 //! The leader records every member's acknowledged position in the replicated state, so that all peers know it durably.
 //!
-//! An idle cluster writes nothing.
+//! Under the gap rule these entries are also the pulse of an idle cluster. Without it, an idle cluster writes nothing.
 
 use super::acked;
 use crate::clock;
@@ -11,9 +11,13 @@ use consigner_rules::Command;
 use consigner_rules::command::NodePosition;
 use std::collections::BTreeMap;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// How often the leader checks. A shorter rollback may go unnoticed if every node that saw the entries is gone.
 const NOTE_EVERY: Duration = Duration::from_secs(2);
+
+/// How soon an entry follows an outage: nodes are not ready before it.
+const LOOK_EVERY: Duration = Duration::from_millis(100);
 
 /// Timeout for recording positions; another attempt follows anyway.
 const NOTE_DEADLINE: Duration = Duration::from_secs(2);
@@ -23,20 +27,31 @@ type Positions = BTreeMap<u64, NodePosition>;
 /// Records positions while this node leads. Runs until it is cancelled.
 pub async fn note_positions(cluster: Cluster) {
     let needed = Command::NotePositions(Positions::new()).rules_needed();
-    let mut tick = clock::ticker(NOTE_EVERY);
+    let mut tick = clock::ticker(LOOK_EVERY);
+    let mut due = Instant::now();
     let mut last_note = 0;
+    let mut awaited = None;
     loop {
-        tick.tick().await;
+        let now = tick.tick().await;
+        if now < due && cluster.open_gap().is_none() {
+            continue;
+        }
+        due = now + NOTE_EVERY;
         if cluster.leadership() != Leadership::This || cluster.read(|state| state.rules_version()) < needed {
             continue;
         }
+
         let seen = cluster.acknowledged_positions();
-        let noted = cluster.read(|state| state.positions().clone());
+        let (noted, needs_pulse) =
+            cluster.read(|state| (state.positions().clone(), cluster.local.time.rules(state).is_some()));
         let news = news(&seen, &noted, last_note);
-        if news.is_empty() {
+        let returned = cluster.voters_returned(&mut awaited);
+        if news.is_empty() && returned.is_none() && !needs_pulse {
             continue;
         }
-        match cluster.propose_logged(vec![Command::NotePositions(news)], NOTE_DEADLINE).await {
+
+        let commands = [Command::NotePositions(news)].into_iter().chain(returned).collect();
+        match cluster.propose_logged(commands, NOTE_DEADLINE).await {
             Ok(outcomes) => last_note = outcomes.first().map_or(last_note, |outcome| outcome.index),
             Err(error) => tracing::debug!(error = one_line(&error), "the members' log positions were not recorded"),
         }
@@ -56,6 +71,25 @@ fn news(seen: &Positions, noted: &Positions, last_note: u64) -> Positions {
 }
 
 impl Cluster {
+    /// The command that ends a floor's bound on the source, if it is due. `awaited` keeps the gap and an index after it.
+    ///
+    /// A voter with a committed record that this log lacks refuses the log, and so never reaches that index.
+    fn voters_returned(&self, awaited: &mut Option<(u64, u64)>) -> Option<Command> {
+        let (gap, applied, needed) = self.consensus.applied.read_with_meta(|state, meta| {
+            let membership = meta.membership.membership();
+            // A node that is being removed has a position until its id is retired.
+            let leaving = state.positions().keys().copied().filter(|node| membership.get_node(node).is_none());
+            let needed: Vec<u64> = membership.voter_ids().chain(leaving).collect();
+            Some((state.timeline().awaited_return()?, meta.applied?.index, needed))
+        })?;
+        awaited.take_if(|(earlier, _)| *earlier != gap);
+        let (_, index) = *awaited.get_or_insert((gap, applied));
+
+        let seen = self.acknowledged_positions();
+        let has_returned = |node: &u64| seen.get(node).is_some_and(|position| position.index >= index);
+        needed.iter().all(has_returned).then_some(Command::VotersReturned { gap })
+    }
+
     /// Every member's newest committed position, as far as it was acknowledged to this leader; its own too.
     fn acknowledged_positions(&self) -> Positions {
         let me = self.node_id();

@@ -78,22 +78,43 @@ impl Round {
 }
 
 /// Whether a member's clock is too far from this node's for a common floor.
-pub fn is_apart(held: &Holdings) -> bool {
+fn is_apart(held: &Holdings) -> bool {
     u128::from(held.ahead_ms.unsigned_abs()) > CLOCKS_APART_MAX.as_millis()
 }
 
-/// The reason for the wait while nobody can know whether records are lost.
-pub fn unsure(reason: &str, left: Duration, holdings: &BTreeMap<u64, Holdings>) -> String {
-    let apart: Vec<String> =
-        holdings.iter().filter(|(_, held)| is_apart(held)).map(|(node, _)| node.to_string()).collect();
-    let next = if apart.is_empty() {
-        let left = left.as_secs();
-        format!(
-            "it continues in {left} s, and validators sign from the next epoch on; start the silent members to avoid \
-             that"
-        )
-    } else {
-        format!("its clock differs from that of node {}: set the clocks, or start the silent members", apart.join(", "))
+/// The members that answer and can set a common floor with this node. One with a wrong clock counts as absent.
+pub fn able_to_set_floor(heard: &Responses) -> BTreeSet<u64> {
+    let is_able = |node: &u64| heard.holdings.get(node).is_some_and(|held| !held.is_legacy && !is_apart(held));
+    heard.welcomed.iter().copied().filter(is_able).collect()
+}
+
+/// Why no floor can be set, and the ways out.
+pub fn obstacle(heard: &Responses) -> String {
+    let apart = heard.holdings.iter().filter(|(_, held)| is_apart(held));
+    let apart: Vec<String> = apart.map(|(node, _)| node.to_string()).collect();
+    if !apart.is_empty() {
+        return format!(
+            "its clock differs from that of node {}: set the clocks, or start the silent members",
+            apart.join(", ")
+        );
+    }
+
+    let has_legacy = heard.holdings.values().any(|held| held.is_legacy);
+    let need = if has_legacy { "a quorum of upgraded members" } else { "genesis-time" };
+    format!(
+        "a floor needs {need}; start the silent members or, if no disk was restored, run `consigner cluster \
+         accept-restart`"
+    )
+}
+
+/// The reason for the wait while nobody can know whether records are lost. `left` is `None` if no floor can end it.
+pub fn unsure(reason: &str, left: Option<Duration>, heard: &Responses) -> String {
+    let next = match left {
+        Some(left) => format!(
+            "it continues in {} s, and validators sign from the next epoch on; start the silent members to end the wait",
+            left.as_secs()
+        ),
+        None => obstacle(heard),
     };
     format!("{reason}; none of the members that answer can know whether records are lost: {next}")
 }
@@ -140,5 +161,24 @@ fn doubt_clocks(holdings: &mut BTreeMap<u64, Holdings>) {
     for (node, held) in holdings {
         let agrees = |(other, ahead): &(u64, i64)| other != node && (ahead - held.ahead_ms).abs() <= most;
         held.is_complete &= held.ahead_ms.abs() <= most || clocks.iter().any(agrees);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wrong_clock_or_an_old_version_counts_as_one_absent_member() {
+        let holdings = [
+            (2, Holdings::default()),
+            (3, Holdings { ahead_ms: 3_600_000, ..Holdings::default() }),
+            (4, Holdings { is_legacy: true, ..Holdings::default() }),
+        ];
+        let heard = Responses { welcomed: [2, 3, 4].into(), is_refused: false, holdings: holdings.into() };
+
+        assert_eq!(able_to_set_floor(&heard), [2].into());
+        assert!(unsure("", None, &heard).contains("node 3: set the clocks"));
+        assert!(unsure("", None, &Responses::default()).contains("genesis-time"));
     }
 }

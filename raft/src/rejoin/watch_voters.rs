@@ -47,7 +47,7 @@ impl Cluster {
             Ok(answer) => VoterState::of(node, &answer, &self.rejoin.acked),
             Err(error) if error.is_refused() => VoterState::Closed,
             Err(CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. })
-            | Err(CallError::Stranger { source: BootRefusal::NotLetIn { .. }, .. }) => VoterState::Closed,
+            | Err(CallError::Stranger { source: BootRefusal::NotLetIn { .. }, .. }) => VoterState::Starting,
             Err(CallError::Channel { .. }) => VoterState::Silent,
             Err(_) => VoterState::Refused,
         }

@@ -10,8 +10,8 @@ use serde::{Deserialize, Serialize};
 /// for the current epoch, and for the next one where a validator client runs ahead; clocks may differ.
 pub const RESUME_MARGIN: u64 = 2;
 
-/// The most epochs that a floor or history may be ahead, a day of mainnet. Neither is ever lowered, so a mistyped digit
-/// would silence keys for years.
+/// The most epochs that a floor or history may be ahead, a day of mainnet. A mistyped digit would silence keys
+/// for years.
 pub const AHEAD_MAX: u64 = 225;
 
 /// Sixty years of mainnet: no clock and no genesis time is further off than 1970.
@@ -78,7 +78,7 @@ pub enum FloorError {
     /// The epoch is far ahead, probably mistyped.
     #[error(
         "epoch {asked} begins at {begins}, more than {AHEAD_MAX} epochs after the earliest possible one, {least}: no \
-         validator would sign until then, and a floor is never lowered again. Name an earlier epoch, or `now`"
+         validator would sign until then. Name an earlier epoch, or `now`"
     )]
     TooLate {
         /// What was asked for.
@@ -235,7 +235,9 @@ pub fn resume_floor(
 ) -> Result<Resumption, FloorError> {
     let network = clock.ok_or(FloorError::NoGenesisTime)?;
     let current = network.epoch_at_time(now_ms).ok_or(FloorError::NoGenesisTime)?;
-    let least = current.saturating_add(RESUME_MARGIN);
+    // With very short epochs, the ceiling reaches further than the margin.
+    let covered = Floor::covering(network.clock().ok_or(FloorError::NoGenesisTime)?, now_ms).target;
+    let least = current.saturating_add(RESUME_MARGIN).max(covered.saturating_add(1));
     let asked = match at {
         ResumeAt::Now => least,
         ResumeAt::Epoch(epoch) => epoch,

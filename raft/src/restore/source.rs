@@ -91,7 +91,7 @@ impl Source {
         // Purged entries took their timestamps with them, but the remaining files were written later.
         let newest_ms = newest_ms.max(survivor.last_written_ms()?);
         let mut restored = note(&name, marker, newest_ms, members);
-        if state.awaiting_floor() {
+        if state.awaits_first_resume() {
             // It was restored and never signed, so nobody has checked that the cluster before it is gone.
             let earlier = Restored::read(dir).context("its note of that restore (`restored`) cannot be read")?;
             restored.merge(earlier.unwrap_or_default());

@@ -53,6 +53,32 @@ pub struct Description {
     /// Its master key and data keys; earlier versions do not report them.
     #[serde(default)]
     pub sealing: Option<Sealing>,
+    /// The ceiling and the gap rule; earlier versions have neither.
+    #[serde(default)]
+    pub time: Option<TimeStatus>,
+}
+
+impl Description {
+    /// See [`TimeStatus::floor_alert`].
+    #[must_use]
+    pub fn floor_alert(&self) -> Option<&str> {
+        self.time.as_ref()?.floor_alert.as_deref()
+    }
+}
+
+/// The ceiling and the gap rule on one node.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimeStatus {
+    /// Whether its configuration asks for them.
+    pub is_enabled: bool,
+    /// Whether it can tell the slot from the time.
+    pub has_genesis_time: bool,
+    /// Whether the cluster applies them.
+    pub is_in_force: bool,
+    /// Whether, under this node as leader, the cluster waits for its operator after a long gap.
+    pub pauses: bool,
+    /// Why a floor needs the operator, and the command to run.
+    pub floor_alert: Option<String>,
 }
 
 /// A sealer and whether it opens what it should.

@@ -4,6 +4,7 @@ pub mod activity;
 pub mod description;
 mod readiness;
 pub mod telemetry;
+mod time;
 pub mod warnings;
 
 use crate::cluster::Cluster;
@@ -45,6 +46,7 @@ impl Cluster {
             timeouts_us: links.keys().map(|node| (*node, timeout(*node))).collect(),
             warnings: self.warnings().into_values().collect(),
             network: self.network.own.clone(),
+            time: Some(self.time_status()),
             ..(self.local.describe)()
         };
         let (digest, keys, rules, applied) = self.consensus.applied.read_with_meta(|state, applied_meta| {

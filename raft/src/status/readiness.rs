@@ -2,9 +2,8 @@
 
 use crate::cluster::Cluster;
 use crate::due_floor::FLOOR_IS_DUE;
-use crate::proposals::authorization::AWAITING_FLOOR;
+use crate::proposals::authorization::awaited_resume;
 use crate::types::Unavailable;
-use consigner_rules::State;
 
 impl Cluster {
     /// Whether this node can serve: it heard of a leader with a quorum within the lease, and is not stopping.
@@ -26,9 +25,11 @@ impl Cluster {
             return Err(Unavailable::because("this node leads, but no quorum has answered it lately"));
         }
         if !self.liveness.lease.is_alive() {
-            let claim = self.rejoin.guard.claim().map(|claim| format!("; {claim}")).unwrap_or_default();
+            let hints =
+                self.rejoin.guard.claim().into_iter().chain(self.peers.links.clocks.disagreements().into_values());
+            let hints: String = hints.map(|hint| format!("; {hint}")).collect();
             return Err(Unavailable::because(format!(
-                "this node has not heard of a leader with a quorum lately{claim}"
+                "this node has not heard of a leader with a quorum lately{hints}"
             )));
         }
         self.takes_proposals()
@@ -40,7 +41,8 @@ impl Cluster {
     /// Why this node does not sign.
     pub fn ready_to_sign(&self) -> Result<(), Unavailable> {
         self.ready()?;
-        if self.read(State::awaiting_floor) { Err(Unavailable::because(AWAITING_FLOOR)) } else { Ok(()) }
+        let wait = self.read(awaited_resume).or_else(|| self.open_gap().map(Unavailable::because));
+        wait.map_or(Ok(()), Err)
     }
 
     /// Whether this node is a member and has heard of a leader with a quorum lately. A node that was removed may never

@@ -3,7 +3,7 @@
 use crate::peer::probe::Quality;
 use crate::types::{NodeStatus, Role};
 use consigner_rules::Change;
-use consigner_rules::command::RefusedRecord;
+use consigner_rules::command::{Floor, RefusedRecord};
 use consigner_rules::slashing::AgreedDuty;
 use consigner_storage::log::{FSYNC_BUCKETS_US, WalStats};
 use std::collections::BTreeMap;
@@ -42,6 +42,9 @@ pub fn changes(changes: &[Change]) {
             tracing::info!(node, "a node id was retired");
         } else if let Change::Resumed(floor) = change {
             tracing::warn!(?floor, "the restored cluster signs again, above this floor");
+        } else if let Change::FloorSet { public_key: None, floor } = change {
+            let Floor { slot, source, target } = floor.marks;
+            tracing::warn!(slot, source, target, "all keys sign only above the floor that was set {}", floor.cause);
         }
     }
 }
@@ -63,6 +66,7 @@ pub fn gauge(name: &'static str, value: u64) {
 /// Publishes a node's own status and the log's counters.
 pub fn publish(status: &NodeStatus, wal: &WalStats) {
     gauge("consigner_raft_term", status.term);
+    gauge("consigner_floor_needs_operator", status.description.floor_alert().is_some().into());
     gauge("consigner_raft_voters", status.voters.len() as u64);
     for (name, index) in [
         ("consigner_raft_commit_index", status.commit_index),

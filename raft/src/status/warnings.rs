@@ -31,6 +31,7 @@ pub enum WarningKind {
     Lossy(u64),
     SlowDisk,
     OtherNetwork(u64),
+    OtherTime(u64),
 }
 
 /// A probe that has ended.
@@ -71,10 +72,12 @@ impl Cluster {
         others.map(|node| (node, self.peers.links.probes.quality(node))).collect()
     }
 
-    /// The current warnings: long or lossy links, a slow disk, differing fork schedules.
+    /// The current warnings: long or lossy links, a slow disk, differing fork schedules or clocks.
     pub(crate) fn warnings(&self) -> BTreeMap<WarningKind, String> {
         let mut all = warnings(&self.link_qualities(), self.peers.links.latencies.usual(self.node_id(), Work::Write));
         all.extend(self.network.differing().iter().map(|(node, how)| (WarningKind::OtherNetwork(*node), how.clone())));
+        let clocks = self.peers.links.clocks.disagreements();
+        all.extend(clocks.into_iter().map(|(node, warning)| (WarningKind::OtherTime(node), warning)));
         all
     }
 

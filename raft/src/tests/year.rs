@@ -104,6 +104,7 @@ impl Plan {
             join_token: Arc::new(|| None),
             rules_max: RULES_VERSION,
             accept_digest: None,
+            time: Default::default(),
             floor_at: Arc::new(|_| None),
             on_fatal: Arc::new(|reason| panic!("{reason}")),
         };

@@ -33,13 +33,13 @@ async fn until_position_is_noted(lab: &Lab, leader: u64, id: u64) {
 }
 
 /// Copies a node's directory, even while the node runs, as a careless backup would.
-fn image(lab: &Lab, id: u64, name: &str) -> PathBuf {
+pub fn image(lab: &Lab, id: u64, name: &str) -> PathBuf {
     let copy = lab.dir.path().join(name);
     copy_dir(&lab.data_dir(id), &copy);
     copy
 }
 
-fn put_back(lab: &Lab, id: u64, image: &Path) {
+pub fn put_back(lab: &Lab, id: u64, image: &Path) {
     std::fs::remove_dir_all(lab.data_dir(id)).unwrap();
     copy_dir(image, &lab.data_dir(id));
 }
@@ -114,6 +114,11 @@ async fn a_followers_disk_that_went_back_within_one_start_is_noticed_and_the_lea
     let status = lab.cluster(leader).status();
     assert_eq!((status.role, status.term), (Role::Leader, term), "the same leader, undisturbed");
     makes_no_quorum(&mut lab, behind, 31).await;
+
+    // It does not depend on being told again.
+    lab.stop(behind).await;
+    let error = lab.try_start(behind).await.err().unwrap().to_string();
+    assert!(error.contains("went back") && error.contains("consigner cluster replace"), "{error}");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -10,7 +10,7 @@ use consigner_net::tls::{ALPN_PEER, client_config};
 use consigner_net::{ClientTls, HttpListener, ListenerLimits, ListenerOptions, ReloadableTls, ServerTls};
 use consigner_raft::{
     AddMember, AuthorizeError, Cluster, ClusterOptions, DiskOptions, InitialiseError, Leadership, Member,
-    OutboxOptions, Routing, Timing, join_token_hash,
+    OutboxOptions, Routing, TimeSettings, Timing, join_token_hash,
 };
 use consigner_rules::command::{ClusterIdentity, DataKey};
 use consigner_rules::message::SignPath;
@@ -48,6 +48,7 @@ pub struct Lab {
     members: BTreeMap<u64, Member>,
     snapshot_every: u64,
     pub timing: Timing,
+    pub time: TimeSettings,
     /// The running epoch, to which histories are raised when records may be lost.
     pub epoch: u64,
     /// Other than a disk with room, by node; taken at its next start.
@@ -112,6 +113,7 @@ impl Lab {
             roads: BTreeMap::new(),
             tokens: BTreeMap::new(),
             timing: Timing::default(),
+            time: TimeSettings::default(),
         };
         for id in 1..=nodes {
             lab.issue(id);
@@ -192,6 +194,7 @@ impl Lab {
             join_token: Arc::new(move || token),
             rules_max: consigner_rules::RULES_VERSION,
             accept_digest: None,
+            time: self.time,
             floor_at: Arc::new(move |_| Some(floor)),
             on_fatal: Arc::new(move |reason| noted.lock().unwrap().push(reason.to_owned())),
         };

@@ -2,8 +2,8 @@
 
 use super::{AuditAnchor, ClusterIdentity, Floor, HighWatermark, HistoryImport, Verdict};
 use crate::policy::BadToken;
-use crate::primitives::{ClusterId, PublicKey, Root};
-use crate::slashing::AgreedDuty;
+use crate::primitives::{ClusterId, Epoch, PublicKey, Root};
+use crate::slashing::{ActiveFloor, AgreedDuty};
 use serde::{Deserialize, Serialize};
 
 /// The result of one command.
@@ -82,11 +82,13 @@ pub enum Outcome {
     PositionsNoted,
     /// The keys may sign.
     Resumed {
-        /// Number of validators whose history was raised to the floor.
+        /// Number of validators whose history was below the floor.
         raised: u64,
     },
     /// The archive cursor moved to the requested position or was already there.
     ArchiveAdvanced,
+    /// The timeline has taken the command into account.
+    TimelineUpdated,
 }
 
 /// Result of a key deletion; matches the statuses of the key manager API.
@@ -224,6 +226,9 @@ pub enum Rejection {
         /// The cursor's log index; 0 if nothing is archived.
         index: u64,
     },
+    /// The operator's word reached the log too late.
+    #[error("the request was delayed, or the clock of the node that took it is wrong; check the clocks and repeat it")]
+    CorrectionOutdated,
 }
 
 /// An event for the archive, the audit log, the keyrings and the metrics.
@@ -357,5 +362,19 @@ pub enum Change {
         violation: crate::slashing::Violation,
         /// The node that received the request ([`crate::primitives::RequestId::node`]).
         node: u64,
+    },
+    /// A floor has a new value, which replaces the one before.
+    FloorSet {
+        /// The validator; `None` for the floor of all.
+        public_key: Option<PublicKey>,
+        /// The floor.
+        floor: ActiveFloor,
+    },
+    /// [`ActiveFloor::corrected`] was applied to the floor of every single key.
+    KeyFloorsCorrected {
+        /// The limit.
+        limit: Floor,
+        /// The justified epoch, if the operator named it.
+        justified: Option<Epoch>,
     },
 }

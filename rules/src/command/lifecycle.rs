@@ -1,9 +1,12 @@
-//! Payloads of the cluster lifecycle commands (join tokens, node positions, the floor after a restore), and the rules
+//! Payloads of the cluster lifecycle commands (join tokens, node positions, the archive cursor), and the rules
 //! version that each command needs.
 
 use super::Command;
-use crate::primitives::{Epoch, Root, Slot};
+use crate::primitives::Root;
 use serde::{Deserialize, Serialize};
+
+/// The first rules version that has a timeline, and keeps floors apart from histories.
+pub const RULES_WITH_TIMELINE: u32 = 5;
 
 /// Maximum number of anchored audit logs. Each node has one, and starts a new one when it loses its disk.
 pub const AUDIT_ANCHORS_MAX: usize = 1_024;
@@ -41,17 +44,6 @@ pub struct NodePosition {
     pub leader: u64,
     /// Its index.
     pub index: u64,
-}
-
-/// The watermarks assumed for every validator after a restore, which may have lost recent history.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Floor {
-    /// Nothing at or below this slot is signed.
-    pub slot: Slot,
-    /// Nothing with a source below this epoch is signed.
-    pub source: Epoch,
-    /// Nothing with a target at or below this epoch is signed.
-    pub target: Epoch,
 }
 
 /// The archive cursor: progress of the archive for one cluster id.
@@ -93,6 +85,11 @@ impl Command {
             | Self::Resume(_) => 2,
             Self::AdvanceArchive { .. } => 3,
             Self::SetInstance(_) => 4,
+            Self::NoteTime(_)
+            | Self::RaiseFloor(_)
+            | Self::CorrectFloors(_)
+            | Self::VotersReturned { .. }
+            | Self::ImportKeyWithFloor { .. } => RULES_WITH_TIMELINE,
         }
     }
 }

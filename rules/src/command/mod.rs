@@ -15,9 +15,12 @@ use crate::policy::{Policy, TokenRecord};
 pub use crate::primitives::ClusterIdentity;
 use crate::primitives::{InstanceId, PublicKey, RequestId, Root};
 use crate::slashing::AgreedDuty;
-pub use crate::slashing::{HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock, Verdict};
+pub use crate::slashing::{Floor, HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock, Verdict};
+use crate::timeline::{Correction, TimeNote};
 pub use answer::{Change, KeyDeletion, Outcome, Rejection};
-pub use lifecycle::{AUDIT_ANCHORS_MAX, ArchiveCursor, Floor, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition};
+pub use lifecycle::{
+    AUDIT_ANCHORS_MAX, ArchiveCursor, JOIN_TOKENS_MAX, JoinToken, NODES_MAX, NodePosition, RULES_WITH_TIMELINE,
+};
 pub use proposal::Proposal;
 pub use recorded::{RefusedRecord, SignedRecord};
 use serde::{Deserialize, Serialize};
@@ -27,7 +30,7 @@ use std::fmt;
 /// The payload of one Raft entry: commands that arrived together.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CommandBatch {
-    /// The proposer's clock in milliseconds since the Unix epoch. For the archive only; never affects a decision.
+    /// The proposer's clock in milliseconds since the Unix epoch. It is 0 in a batch that is not part of a log.
     pub proposed_at_ms: u64,
     /// The proposer's state digest at an index that it had applied; a node that disagrees must stop (invariant S8).
     pub checkpoint: Option<Checkpoint>,
@@ -137,7 +140,7 @@ pub enum Command {
     },
     /// Records the nodes' log positions, to detect a node that restarts with less. Positions only rise.
     NotePositions(BTreeMap<u64, NodePosition>),
-    /// Ends the wait after a restore: raises all histories to a floor and lets the keys sign.
+    /// Ends the wait after a restore, under rules 2 to 4: raises all histories to a floor and lets the keys sign.
     Resume(Floor),
     /// Advances the archive cursor, so that all nodes may purge their outboxes up to it.
     AdvanceArchive {
@@ -148,6 +151,28 @@ pub enum Command {
     },
     /// Sets the cluster's random instance id. Only the first such command has an effect.
     SetInstance(InstanceId),
+    /// Qualifies the time of the entry. It has an effect only as the entry's first command.
+    NoteTime(TimeNote),
+    /// Raises the cluster's floor after a restart that may have lost records.
+    RaiseFloor(Floor),
+    /// Ends the wait after a restore or a long gap, and corrects all floors.
+    CorrectFloors(Correction),
+    /// See [`crate::timeline::Timeline::voters_returned`].
+    VotersReturned {
+        /// The gap.
+        gap: u64,
+    },
+    /// [`Command::ImportKey`] for a key whose history may be incomplete. A key that is already held gets no floor.
+    ImportKeyWithFloor {
+        /// The sealed key.
+        sealed: SealedKey,
+        /// What the key is known to have signed.
+        history: Option<HistoryImport>,
+        /// As in [`Command::ImportKey`].
+        deletions_seen: u64,
+        /// What it may have signed.
+        floor: Floor,
+    },
 }
 
 /// The recorded head of an audit log.

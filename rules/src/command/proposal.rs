@@ -5,6 +5,7 @@ use super::{
 };
 use crate::policy::{Policy, TokenRecord};
 use crate::primitives::PublicKey;
+use crate::timeline::Correction;
 
 /// A command whose outcome, unless it is a rejection, yields a `T`.
 #[derive(Debug)]
@@ -27,10 +28,19 @@ pub fn remove_data_key(id: [u8; 16]) -> Proposal<bool> {
     Proposal { command: Command::RemoveDataKey(id), answer }
 }
 
-/// [`Command::ImportKey`].
-pub fn import_key(sealed: SealedKey, history: Option<HistoryImport>, deletions_seen: u64) -> Proposal<()> {
+/// [`Command::ImportKey`], or [`Command::ImportKeyWithFloor`].
+pub fn import_key(
+    sealed: SealedKey,
+    history: Option<HistoryImport>,
+    floor: Option<Floor>,
+    deletions_seen: u64,
+) -> Proposal<()> {
     let answer = |outcome| matches!(outcome, Outcome::KeyImported { .. }).then_some(());
-    Proposal { command: Command::ImportKey { sealed, history, deletions_seen }, answer }
+    let command = match floor {
+        Some(floor) => Command::ImportKeyWithFloor { sealed, history, deletions_seen, floor },
+        None => Command::ImportKey { sealed, history, deletions_seen },
+    };
+    Proposal { command, answer }
 }
 
 /// [`Command::DeleteKey`].
@@ -106,4 +116,9 @@ pub fn retire_node(node: u64) -> Proposal<()> {
 pub fn resume(floor: Floor) -> Proposal<u64> {
     let answer = |outcome| if let Outcome::Resumed { raised } = outcome { Some(raised) } else { None };
     Proposal { command: Command::Resume(floor), answer }
+}
+
+/// [`Command::CorrectFloors`]; yields how many validators have a history below their floor.
+pub fn correct_floors(correction: Correction) -> Proposal<u64> {
+    Proposal { command: Command::CorrectFloors(correction), ..resume(correction.limit) }
 }

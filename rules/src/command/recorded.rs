@@ -67,6 +67,8 @@ impl Change {
             | Self::JoinTokenRevoked { .. }
             | Self::NodeAdmitted { .. }
             | Self::NodeRetired { .. }
+            | Self::FloorSet { .. }
+            | Self::KeyFloorsCorrected { .. }
             | Self::Resumed(_) => return None,
         };
         Some(SignedRecord { public_key: *public_key, duty: *duty, signing_root: *signing_root, peer, node })
@@ -101,6 +103,8 @@ impl Change {
             | Self::JoinTokenRevoked { .. }
             | Self::NodeAdmitted { .. }
             | Self::NodeRetired { .. }
+            | Self::FloorSet { .. }
+            | Self::KeyFloorsCorrected { .. }
             | Self::Resumed(_) => return None,
         };
         let public_key = *public_key;

@@ -4,14 +4,14 @@
 //! the cluster keeps. Exits are omitted: they are not slashable and the format has no field for them.
 
 use super::{Interchange, SignedAttestation, SignedBlock};
-use crate::command::{Change, Floor, HistoryImport, ImportedAttestation, ImportedBlock, SignedRecord};
+use crate::command::{Change, Floor, HistoryImport, SignedRecord};
 use crate::primitives::{PublicKey, Root};
-use crate::slashing::AgreedDuty;
-use std::collections::BTreeSet;
+use crate::slashing::{ActiveFloor, AgreedDuty};
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Adds the records of one change and returns their number.
 ///
-/// Ignores a floor ([`Change::Resumed`]), which applies to all validators. A caller with all of a cluster's changes
+/// Ignores floors, which can be corrected or apply to all validators. A caller with all of a cluster's changes
 /// uses [`Complete`]. A caller with only some adds the minimal export of the live state, which includes the floor.
 pub fn add_change(file: &mut Interchange, change: &Change) -> usize {
     if let Some(record) = change.signed() {
@@ -56,15 +56,21 @@ pub struct Complete {
     file: Interchange,
     /// Validators that a floor applies to even if they have no records.
     keys: BTreeSet<PublicKey>,
-    /// The maxima of all floors.
+    /// The maxima of the floors that were merged into all histories.
     floor: Option<Floor>,
+    floors: Floors,
 }
 
 impl Complete {
     /// An empty builder.
     #[must_use]
     pub const fn new(genesis_validators_root: Root) -> Self {
-        Self { file: Interchange::new(genesis_validators_root), keys: BTreeSet::new(), floor: None }
+        Self {
+            file: Interchange::new(genesis_validators_root),
+            keys: BTreeSet::new(),
+            floor: None,
+            floors: Floors(BTreeMap::new()),
+        }
     }
 
     /// Adds a change and returns the number of validator records in it.
@@ -73,13 +79,9 @@ impl Complete {
             self.keys.insert(*public_key);
         }
         if let Change::Resumed(floor) = change {
-            let held = self.floor.unwrap_or(*floor);
-            self.floor = Some(Floor {
-                slot: floor.slot.max(held.slot),
-                source: floor.source.max(held.source),
-                target: floor.target.max(held.target),
-            });
+            self.floor = Some(floor.max(self.floor.unwrap_or(*floor)));
         }
+        self.floors.add(change);
         add_change(&mut self.file, change)
     }
 
@@ -92,10 +94,11 @@ impl Complete {
     /// validator, whether added before or after it.
     #[must_use]
     pub fn finish(mut self, only: Option<&BTreeSet<PublicKey>>) -> Interchange {
-        if let Some(floor) = self.floor {
-            let named: BTreeSet<PublicKey> = self.file.validators.keys().copied().chain(self.keys).collect();
-            for public_key in named {
-                add_history(&mut self.file, &floor.as_import(public_key));
+        let named: BTreeSet<PublicKey> = self.file.validators.keys().copied().chain(self.keys).collect();
+        for public_key in named {
+            let merged = self.floor.map(|floor| floor.as_import(public_key));
+            for floor in merged.into_iter().chain(self.floors.of(public_key)) {
+                add_history(&mut self.file, &floor);
             }
         }
         if let Some(only) = only {
@@ -105,19 +108,28 @@ impl Complete {
     }
 }
 
-impl Floor {
-    /// The floor as one validator's history. It has no roots, so nothing at the floor can be repeated.
-    #[must_use]
-    pub const fn as_import(&self, public_key: PublicKey) -> HistoryImport {
-        HistoryImport {
-            public_key,
-            block: Some(ImportedBlock { slot: self.slot, signing_root: None }),
-            attestation: Some(ImportedAttestation {
-                max_source_epoch: self.source,
-                max_target_epoch: self.target,
-                at_max_target: None,
-            }),
+/// The floors in force after some changes, which must be added in log order.
+#[derive(Debug, Clone, Default)]
+pub struct Floors(BTreeMap<Option<PublicKey>, ActiveFloor>);
+
+impl Floors {
+    /// Ignores changes that are not about a floor.
+    pub fn add(&mut self, change: &Change) {
+        if let Change::FloorSet { public_key, floor } = change {
+            self.0.insert(*public_key, *floor);
         }
+        if let Change::KeyFloorsCorrected { limit, justified } = change {
+            for (_, floor) in self.0.iter_mut().filter(|(public_key, _)| public_key.is_some()) {
+                *floor = floor.corrected(*limit, *justified);
+            }
+        }
+    }
+
+    /// A validator's floor in the form of a history.
+    #[must_use]
+    pub fn of(&self, public_key: PublicKey) -> Option<HistoryImport> {
+        let floors = [None, Some(public_key)].into_iter().filter_map(|whose| Some(self.0.get(&whose)?.marks));
+        Some(floors.reduce(Floor::max)?.as_import(public_key))
     }
 }
 

@@ -4,6 +4,7 @@
 
 use super::*;
 use crate::command::ClusterIdentity;
+use crate::command::{ImportedAttestation, ImportedBlock};
 use crate::primitives::ClusterId;
 use crate::slashing::Violation;
 

@@ -15,9 +15,19 @@ const RULES_VERSION_WITH_NODE_IDS: u32 = 3;
 impl State {
     /// Applies one committed batch. Each command sees the effects of those before it.
     pub fn apply(&mut self, batch: &CommandBatch) -> Applied {
-        let mut step =
-            Step { state: self, changes: Vec::new(), touched: TouchedKeys::default(), admission_changed: false };
+        let timeline = self.timeline.clone();
+        let mut step = Step {
+            state: self,
+            now_ms: batch.proposed_at_ms,
+            changes: Vec::new(),
+            touched: TouchedKeys::default(),
+            admission_changed: false,
+        };
+
+        step.advance_time(batch.commands.first());
         let outcomes = batch.commands.iter().map(|command| step.command(command)).collect();
+        step.record_timeline(&timeline);
+
         let Step { changes, touched, admission_changed, .. } = step;
         Applied { outcomes, changes, touched, admission_changed }
     }
@@ -26,6 +36,7 @@ impl State {
 /// A batch being applied: the state and the results so far.
 pub(super) struct Step<'a> {
     pub(super) state: &'a mut State,
+    pub(super) now_ms: u64,
     pub(super) changes: Vec<Change>,
     pub(super) touched: TouchedKeys,
     pub(super) admission_changed: bool,
@@ -48,7 +59,10 @@ impl Step<'_> {
             Command::Sign(intent) => Outcome::Judged(self.sign(intent)),
             Command::AddDataKey(data_key) => self.add_data_key(data_key),
             Command::ImportKey { sealed, history, deletions_seen } => {
-                self.import_key(sealed, history.as_ref(), *deletions_seen)
+                self.import_key(sealed, history.as_ref(), None, *deletions_seen)
+            }
+            Command::ImportKeyWithFloor { sealed, history, deletions_seen, floor } => {
+                self.import_key(sealed, history.as_ref(), Some(*floor), *deletions_seen)
             }
             Command::ImportHistory(history) => {
                 let raised = self.merge_history(history);
@@ -72,6 +86,13 @@ impl Step<'_> {
             Command::Resume(floor) => self.resume(floor),
             Command::AdvanceArchive { after, mark } => self.advance_archive(*after, mark),
             Command::SetInstance(instance) => self.set_instance(*instance),
+            Command::NoteTime(_) => Outcome::TimelineUpdated,
+            Command::RaiseFloor(floor) => self.raise_floor(*floor),
+            Command::CorrectFloors(correction) => self.correct_floors(correction),
+            Command::VotersReturned { gap } => {
+                self.state.timeline.voters_returned(*gap);
+                Outcome::TimelineUpdated
+            }
         }
     }
 
@@ -110,7 +131,8 @@ impl Step<'_> {
             return Ruling::UnknownKey;
         };
         let mut history = validator.history;
-        let ruling = history.judge(&intent.duty, &intent.signing_root, limit.as_ref());
+        let message = (&intent.duty, &intent.signing_root);
+        let ruling = self.state.timeline.judge(self.now_ms, (&mut history, validator.floor), message, limit.as_ref());
         self.replace_history(&intent.public_key, history);
         ruling
     }

@@ -1,5 +1,5 @@
-//! The floor after a restore. Nothing is signed until every history is raised above anything that the backups and
-//! surviving nodes may have missed. The operator chooses the floor.
+//! A restored cluster, which signs nothing until it has a floor above anything that its sources may have missed.
+//! Rules 2 to 4 merged that floor into the histories.
 
 use super::apply::Step;
 use super::records;
@@ -7,6 +7,7 @@ use super::{Cluster, HeldFloor, State, Validator};
 use crate::command::{Change, ClusterIdentity, DataKey, Floor, Outcome, Rejection, SealedKey};
 use crate::primitives::PublicKey;
 use crate::slashing::History;
+use crate::timeline::Timeline;
 use std::sync::Arc;
 
 /// The inputs for building a new cluster from an old one's state.
@@ -21,9 +22,15 @@ pub struct Rebirth {
 }
 
 impl State {
-    /// Whether the cluster was restored and signs nothing until it gets a floor.
+    /// Whether the cluster signs nothing until its operator resumes it, after a restore or a long gap.
     #[must_use]
     pub fn awaiting_floor(&self) -> bool {
+        self.awaits_first_resume() || self.timeline.paused_since_ms().is_some()
+    }
+
+    /// Whether the cluster was restored and has never been resumed.
+    #[must_use]
+    pub fn awaits_first_resume(&self) -> bool {
         self.floor == Some(HeldFloor::Awaited)
     }
 
@@ -41,7 +48,7 @@ impl State {
     /// Keeps histories, deletion counts, the high watermark and the policy. Drops bearer tokens, join tokens, node
     /// records, positions and audit anchors. Also drops the archive cursor, which belongs to the old cluster id, and
     /// the instance id, since the old cluster may still run. Admissions under the old policy version become stale. Keys
-    /// not in `rebirth` are dropped.
+    /// not in `rebirth` are dropped, and so are floors: the next one covers them.
     #[must_use]
     pub fn reborn(self, rebirth: Rebirth) -> Self {
         let cluster = Cluster {
@@ -50,13 +57,14 @@ impl State {
             policy_version: self.cluster.policy_version.saturating_add(1),
             high_watermark: self.cluster.high_watermark,
         };
-        let without_key = |(public_key, validator)| (public_key, Validator { key: None, ..validator });
+        let without_key = |(public_key, validator)| (public_key, Validator { key: None, floor: None, ..validator });
         let mut reborn = Self {
             cluster,
             data_keys: rebirth.data_keys.into_iter().map(|data_key| (data_key.id, data_key)).collect(),
             validators: self.validators.into_iter().map(without_key).collect(),
             policy: self.policy,
             floor: Some(HeldFloor::Awaited),
+            timeline: Timeline::of_new_cluster(),
             ..Self::default()
         };
         for sealed in rebirth.keys {

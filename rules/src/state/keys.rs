@@ -5,7 +5,7 @@
 use super::State;
 use super::apply::Step;
 use super::records;
-use crate::command::{Change, DataKey, HistoryImport, KeyDeletion, Outcome, Rejection, ResealedKey, SealedKey};
+use crate::command::{Change, DataKey, Floor, HistoryImport, KeyDeletion, Outcome, Rejection, ResealedKey, SealedKey};
 use crate::primitives::PublicKey;
 use crate::slashing::History;
 use std::collections::BTreeMap;
@@ -81,6 +81,7 @@ impl Step<'_> {
         &mut self,
         sealed: &SealedKey,
         history: Option<&HistoryImport>,
+        floor: Option<Floor>,
         deletions_seen: u64,
     ) -> Outcome {
         if let Some(history) = history.filter(|history| history.public_key != sealed.public_key) {
@@ -102,6 +103,9 @@ impl Step<'_> {
         let duplicate = self.state.holds(&public_key);
         if !duplicate {
             self.raise_to_floor(&public_key);
+            if let Some(floor) = floor {
+                self.set_key_floor(public_key, floor);
+            }
             self.state.digest.replace(None, records::key_record(sealed));
             self.state.validators.entry(public_key).or_default().key = Some(Arc::new(sealed.clone()));
             self.state.count_key(sealed, 1);
@@ -118,7 +122,8 @@ impl Step<'_> {
             return Outcome::KeyDeleted { public_key, status: KeyDeletion::NotFound };
         };
         let deletions = validator.deletions;
-        let status = match (&validator.key, validator.history == History::default()) {
+        let has_floor = self.state.timeline.floor_with(validator.floor).is_some();
+        let status = match (&validator.key, validator.history == History::default() && !has_floor) {
             (Some(_), _) if deletions > deletions_seen => {
                 return Outcome::Rejected(Rejection::DeletedMeanwhile { deletions });
             }

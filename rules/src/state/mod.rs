@@ -26,6 +26,9 @@ mod rules;
 mod rules_tests;
 #[cfg(test)]
 mod tests;
+mod time;
+#[cfg(test)]
+mod time_tests;
 
 use crate::archive::ArchiveCursor;
 pub use crate::command::{AUDIT_ANCHORS_MAX, JOIN_TOKENS_MAX, NODES_MAX};
@@ -35,7 +38,8 @@ use crate::command::{
 };
 use crate::policy::{Policy, TokenRecord};
 use crate::primitives::{InstanceId, PublicKey, Root};
-use crate::slashing::History;
+use crate::slashing::{ActiveFloor, History};
+use crate::timeline::Timeline;
 use digest::Digest;
 pub use floor::Rebirth;
 pub use nodes::NodeRecord;
@@ -61,6 +65,7 @@ pub struct State {
     nodes: BTreeMap<u64, NodeRecord>,
     positions: BTreeMap<u64, NodePosition>,
     floor: Option<HeldFloor>,
+    timeline: Timeline,
     archive_cursor: Option<ArchiveCursor>,
     instance: Option<InstanceId>,
     digest: Digest,
@@ -92,6 +97,8 @@ pub struct Validator {
     pub key: Option<Arc<SealedKey>>,
     /// What it signed, here or elsewhere.
     pub history: History,
+    /// What it may have signed before its import. The cluster's floor applies too: see [`State::floor_of`].
+    pub floor: Option<ActiveFloor>,
     /// How often its key was deleted.
     pub deletions: u64,
 }
@@ -104,7 +111,7 @@ struct HeldPolicy {
     policy: Arc<Policy>,
 }
 
-/// The floor of a restored cluster.
+/// The wait of a restored cluster, and how rules 2 to 4 ended it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 enum HeldFloor {
     /// None yet: nothing is signed.
@@ -215,15 +222,20 @@ impl State {
         digest.value()
     }
 
-    /// History of every validator as an import of maxima, for the minimal interchange.
+    /// History of every validator as an import of maxima, without floors.
     pub fn histories(&self) -> impl Iterator<Item = HistoryImport> {
         self.validators.iter().map(|(public_key, validator)| export(public_key, &validator.history))
     }
 
-    /// As [`State::histories`], of the chosen validators only, whether or not their keys are (still) held.
+    /// What another signer has to be told: every history, raised to its floor.
+    pub fn covered_histories(&self) -> impl Iterator<Item = HistoryImport> {
+        self.validators.iter().map(|(public_key, validator)| export(public_key, &self.covered(validator)))
+    }
+
+    /// As [`State::covered_histories`], of the chosen validators only, whether or not their keys are (still) held.
     pub fn histories_of(&self, chosen: &BTreeSet<PublicKey>) -> impl Iterator<Item = HistoryImport> {
         chosen.iter().filter_map(|public_key| {
-            self.validators.get(public_key).map(|validator| export(public_key, &validator.history))
+            self.validators.get(public_key).map(|validator| export(public_key, &self.covered(validator)))
         })
     }
 }

@@ -121,6 +121,7 @@ impl Step<'_> {
             self.state.digest.remove(&records::position_record(node, &position));
         }
         self.replace_node(node, NodeRecord { retired: true, ..before.unwrap_or_default() });
+        self.state.timeline.member_left();
         self.changes.push(Change::NodeRetired { node });
         Outcome::NodeRetired
     }

@@ -6,10 +6,12 @@
 //! | `a` + public key of an audit log | [`AuditAnchor`] |
 //! | `d` + data-key id | [`DataKey`] |
 //! | `f` | [`HeldFloor`], after a restore |
+//! | `g` | [`Timeline`]; always the first record |
 //! | `h` + public key | [`History`] |
 //! | `i` | [`InstanceId`], once every member knew rules version 4 |
 //! | `j` + join-token id | [`JoinToken`] |
 //! | `k` + public key | [`SealedKey`] |
+//! | `l` + public key | [`ActiveFloor`] |
 //! | `m` | [`ArchiveCursor`], once something was archived |
 //! | `n` + node id | [`NodeRecord`] |
 //! | `p` | [`HeldPolicy`] |
@@ -18,8 +20,8 @@
 //! | `x` + public key | how often the key was deleted, if it was |
 //!
 //! Values are in the form of [`crate::codec`]; node ids in names are big-endian. `f`, `j`, `n` and `q` came with rules
-//! version 2, `m` with 3, `i` with 4. A new kind of record needs a new version of the rules, and a kind never changes its
-//! form.
+//! version 2, `m` with 3, `i` with 4, `g` and `l` with 5. A new kind of record needs a new version of the rules, and a
+//! kind never changes its form.
 
 use super::digest::Digest;
 use super::{Cluster, HeldFloor, HeldPolicy, NodeRecord, Record, State, supported_rules};
@@ -28,17 +30,20 @@ use crate::codec::{self, DecodeError};
 use crate::command::{AuditAnchor, DataKey, JoinToken, NodePosition, SealedKey};
 use crate::policy::TokenRecord;
 use crate::primitives::{InstanceId, PublicKey};
-use crate::slashing::History;
+use crate::slashing::{ActiveFloor, History};
+use crate::timeline::Timeline;
 use std::sync::Arc;
 
 const AUDIT_ANCHOR: u8 = b'a';
 const CLUSTER: u8 = b'c';
 const DATA_KEY: u8 = b'd';
 const FLOOR: u8 = b'f';
+const TIMELINE: u8 = b'g';
 const HISTORY: u8 = b'h';
 const INSTANCE: u8 = b'i';
 const JOIN_TOKEN: u8 = b'j';
 const KEY: u8 = b'k';
+const KEY_FLOOR: u8 = b'l';
 const ARCHIVE_MARK: u8 = b'm';
 const NODE: u8 = b'n';
 const POLICY: u8 = b'p';
@@ -111,6 +116,14 @@ pub(super) fn floor_record(floor: &HeldFloor) -> Record {
     Record { key: vec![FLOOR], value: codec::encode(floor) }
 }
 
+pub(super) fn timeline_record(timeline: &Timeline) -> Option<Record> {
+    (*timeline != Timeline::default()).then(|| Record { key: vec![TIMELINE], value: codec::encode(timeline) })
+}
+
+pub(super) fn key_floor_record(public_key: &PublicKey, floor: &ActiveFloor) -> Record {
+    Record { key: named(KEY_FLOOR, public_key.as_bytes()), value: codec::encode(floor) }
+}
+
 pub(super) fn join_token_record(token: &JoinToken) -> Record {
     Record { key: named(JOIN_TOKEN, &token.id), value: codec::encode(token) }
 }
@@ -148,13 +161,22 @@ impl State {
             let history =
                 (validator.history != History::default()).then(|| history_record(public_key, &validator.history));
             let deletions = (validator.deletions > 0).then(|| deletions_record(public_key, validator.deletions));
-            history.into_iter().chain(validator.key.as_deref().map(key_record)).chain(deletions)
+            let floor = validator.floor.map(|floor| key_floor_record(public_key, &floor));
+            history.into_iter().chain(validator.key.as_deref().map(key_record)).chain(deletions).chain(floor)
         });
         let policy = self.policy.as_ref().map(policy_record);
         let tokens = self.tokens.values().map(|token| token_record(token));
         let anchors = self.audit_anchors.values().map(audit_anchor_record);
         let access = policy.into_iter().chain(tokens).chain(anchors);
-        cluster.into_iter().chain(data_keys).chain(validators).chain(access).chain(self.lifecycle_records())
+        // A follower checks the timeline in the first part of a snapshot, before it gives up its own log.
+        let timeline = timeline_record(&self.timeline);
+        timeline
+            .into_iter()
+            .chain(cluster)
+            .chain(data_keys)
+            .chain(validators)
+            .chain(access)
+            .chain(self.lifecycle_records())
     }
 
     fn lifecycle_records(&self) -> impl Iterator<Item = Record> {
@@ -224,6 +246,11 @@ impl State {
                 let public_key = PublicKey(name.try_into().map_err(|_| CorruptRecord::UnknownKey(key.len()))?);
                 self.validators.entry(public_key).or_default().deletions = read(*kind, value)?;
             }
+            (KEY_FLOOR, PublicKey::LENGTH) => {
+                let public_key = PublicKey(name.try_into().map_err(|_| CorruptRecord::UnknownKey(key.len()))?);
+                self.validators.entry(public_key).or_default().floor = Some(read(*kind, value)?);
+            }
+            (TIMELINE, 0) => self.timeline = read(*kind, value)?,
             (POLICY, 0) => self.policy = Some(read(*kind, value)?),
             (TOKEN, 8) => {
                 let token: TokenRecord = read(*kind, value)?;

@@ -3,8 +3,9 @@
 
 use super::apply::Step;
 use super::{Cluster, State, records};
-use crate::command::{Change, Command, CommandBatch, Outcome, Rejection};
+use crate::command::{Change, Command, CommandBatch, Outcome, RULES_WITH_TIMELINE, Rejection};
 use crate::primitives::InstanceId;
+use crate::timeline::Timeline;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// The newest rules version that is defined.
@@ -15,7 +16,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// | 2 | join tokens, node records, positions, the floor after a restore |
 /// | 3 | the archive cursor; records name the node that received the request |
 /// | 4 | the instance |
-pub const RULES_VERSION: u32 = 4;
+/// | 5 | the ceiling, the gap rule, and floors beside the histories |
+pub const RULES_VERSION: u32 = 5;
 
 static PLAYS_NEXT_RELEASE: AtomicBool = AtomicBool::new(false);
 
@@ -88,6 +90,13 @@ impl Step<'_> {
         if version > current {
             self.replace_cluster(Cluster { rules_version: version, ..self.state.cluster.clone() });
             self.changes.push(Change::RulesRaised(version));
+        }
+        if (current + 1..=version).contains(&RULES_WITH_TIMELINE) {
+            // An earlier release would have raised the rules to its own version right after forming the cluster.
+            if current == INITIAL_RULES_VERSION {
+                self.state.timeline = Timeline::of_new_cluster();
+            }
+            self.advance_time(None);
         }
         Outcome::RulesRaised(version)
     }

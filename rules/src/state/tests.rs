@@ -59,11 +59,12 @@ pub(super) struct Effects {
     pub(super) records: Vec<(Vec<u8>, Option<Vec<u8>>)>,
 }
 
+/// The batch has no time, so only its commands have effects. `time_tests.rs` has the rest.
 pub(super) fn apply(state: &mut State, commands: Vec<Command>) -> Effects {
     let by_key = |state: &State| state.records().map(|record| (record.key, record.value)).collect::<BTreeMap<_, _>>();
     let before = by_key(state);
     let Applied { outcomes, changes, touched, admission_changed } =
-        state.apply(&CommandBatch { proposed_at_ms: 1, checkpoint: None, commands });
+        state.apply(&CommandBatch { proposed_at_ms: 0, checkpoint: None, commands });
     assert_eq!(state.digest(), state.recomputed_digest());
     let after = by_key(state);
     let differing: BTreeSet<_> =

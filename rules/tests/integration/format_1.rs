@@ -8,10 +8,12 @@ use consigner_rules::command::{
     AuditAnchor, ClusterIdentity, DataKey, Floor, HighWatermark, HistoryImport, ImportedAttestation, ImportedBlock,
     JoinToken, NodePosition, ResealedKey,
 };
+use consigner_rules::network::SlotClock;
 use consigner_rules::policy::{Policy, TokenRecord};
 use consigner_rules::primitives::{ClusterId, InstanceId, RequestId};
-use consigner_rules::slashing::Violation;
+use consigner_rules::slashing::{ActiveFloor, FloorCause, Violation};
 use consigner_rules::state::{Rebirth, State};
+use consigner_rules::timeline::{Correction, TimeNote, TimeRules};
 use consigner_rules::{AgreedDuty, ArchiveCursor, Change, Command, CommandBatch, SealedKey, SignIntent, codec};
 use serde::{Serialize, de::DeserializeOwned};
 use std::collections::BTreeMap;
@@ -381,6 +383,8 @@ fn every_record_of_version_2_is_pinned() {
     assert_eq!(found.remove(&name('c', "")), Some(format!("01{}", fields(&[&identity().1, &rules, "02", "c0"]))));
     let expected: BTreeMap<String, String> = [
         (name('f', ""), variant("Raised", &fields(&["cd012c", "09", "0a"]))),
+        // A restored cluster has the newest rules.
+        (name('g', ""), fields(&["c0", "c3", "c0", "c0", "c0", "c0", "c0", &fields(&["00", "90"])])),
         (name('j', &"01".repeat(8)), fields(&[&bytes(1, 8), "05", &bytes(2, 32), "03", "04"])),
         (name('n', "0000000000000004"), fields(&[&bytes(5, 16), "c2"])),
         (name('n', "000000000000012c"), fields(&["c0", "c3"])),
@@ -414,4 +418,46 @@ fn the_record_of_version_4_is_pinned() {
     let mut found = records(&state);
     assert_eq!(found.remove(&name('i', "")), Some(format!("01{}", bytes(7, 16))));
     assert_eq!(found, before);
+}
+
+#[test]
+fn the_commands_changes_and_timeline_of_version_5_are_pinned() {
+    let (marks, marks_bytes) = (Floor { slot: 3, source: 1, target: 2 }, fields(&["03", "01", "02"]));
+    let rules = Some(TimeRules { clock: SlotClock::new(0, 100, 4).unwrap(), pauses: true });
+    let rules_bytes = fields(&[&fields(&["00", "64", "04"]), "c3"]);
+    let note = Command::NoteTime(TimeNote { rules, quiet_since_ms: Some(5) });
+    let correction = Correction { asked_at_ms: 7, limit: marks, justified: Some(1) };
+
+    assert_bytes(&note, &variant("NoteTime", &fields(&[&rules_bytes, "05"])));
+    assert_bytes(&Command::RaiseFloor(marks), &variant("RaiseFloor", &marks_bytes));
+    assert_bytes(&Command::CorrectFloors(correction), &variant("CorrectFloors", &fields(&["07", &marks_bytes, "01"])));
+    assert_bytes(&Command::VotersReturned { gap: 6 }, &variant("VotersReturned", &fields(&["06"])));
+
+    let sealed = SealedKey { format: 1, public_key: key(1), data_key: [2; 16], nonce: [3; 12], ciphertext: vec![4] };
+    let sealed_bytes = hex::encode(&codec::encode(&sealed)[1..]);
+    let import = Command::ImportKeyWithFloor { sealed, history: None, deletions_seen: 8, floor: marks };
+    assert_bytes(&import, &variant("ImportKeyWithFloor", &fields(&[&sealed_bytes, "c0", "08", &marks_bytes])));
+
+    let floor = ActiveFloor { marks, cause: FloorCause::Restart, set_at_ms: 9 };
+    let floor_bytes = fields(&[&marks_bytes, &text("Restart"), "09"]);
+    let causes = [FloorCause::Gap, FloorCause::Import, FloorCause::Resume];
+    assert_bytes(&causes, &fields(&[&text("Gap"), &text("Import"), &text("Resume")]));
+    assert_bytes(&Change::FloorSet { public_key: None, floor }, &variant("FloorSet", &fields(&["c0", &floor_bytes])));
+    assert_bytes(
+        &Change::KeyFloorsCorrected { limit: marks, justified: None },
+        &variant("KeyFloorsCorrected", &fields(&[&marks_bytes, "c0"])),
+    );
+    assert_bytes(&Violation::BelowFloor(floor), &variant("BelowFloor", &floor_bytes));
+    assert_bytes(
+        &Violation::SourceBelowFloor { asked: 0, floor },
+        &variant("SourceBelowFloor", &fields(&["00", &floor_bytes])),
+    );
+    assert_bytes(&Violation::AboveCeiling(marks), &variant("AboveCeiling", &marks_bytes));
+
+    let mut state = State::default();
+    state.apply(&batch(vec![Command::Initialise(identity().0), Command::RaiseRules { version: 5 }]));
+    state.apply(&CommandBatch { proposed_at_ms: 9, ..batch(vec![note, Command::RaiseFloor(marks)]) });
+    let lineage = fields(&["01", &fields(&[&fields(&["01", "09"])])]);
+    let timeline = fields(&[&rules_bytes, "c3", "09", &floor_bytes, "c0", "c0", "c0", &lineage]);
+    assert_eq!(records(&state)[&name('g', "")], format!("01{timeline}"));
 }

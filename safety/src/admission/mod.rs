@@ -16,6 +16,8 @@ pub struct Holdings {
     pub is_complete: bool,
     /// Whether records may be lost, and the histories are not raised yet.
     pub is_floor_due: bool,
+    /// Whether it runs `3fdeff2`, which cannot set a floor and reports only whether it is complete.
+    pub is_legacy: bool,
     /// How far its clock is ahead of this node's.
     pub ahead_ms: i64,
 }

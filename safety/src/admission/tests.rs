@@ -212,3 +212,14 @@ fn a_restart_is_let_in_at_once_by_one_that_knows() {
     let both = [BTreeSet::from([1, 2]), BTreeSet::from([1, 4, 5])];
     assert_eq!(judge(&both, 1, &heard(true)), Admission::Wait, "while the membership changes both sets must answer");
 }
+
+#[test]
+fn only_a_complete_voter_that_answers_and_names_its_log_shows_that_nothing_is_lost() {
+    for (is_complete, last, answering, expected) in
+        [(true, at(true), 2, true), (false, at(true), 2, false), (true, None, 2, false), (true, at(true), 3, false)]
+    {
+        let holdings = [(2, Holdings { last, is_complete, ..Holdings::default() })].into();
+        let responses = Responses { welcomed: [answering].into(), is_refused: false, holdings };
+        assert_eq!(responses.is_nothing_lost(), expected, "{responses:?}");
+    }
+}

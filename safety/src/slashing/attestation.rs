@@ -5,7 +5,7 @@ use crate::primitives::{Epoch, Root};
 use serde::{Deserialize, Serialize};
 
 /// The attestation watermarks of a validator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct AttestationMark {
     /// Greatest source epoch ever signed or imported.
     pub max_source: Epoch,
@@ -16,7 +16,7 @@ pub struct AttestationMark {
 }
 
 /// The newest attestation that this cluster judged safe.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct NewestAttestation {
     /// Its source epoch.
     pub source: Epoch,

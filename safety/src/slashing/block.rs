@@ -5,7 +5,7 @@ use crate::primitives::{Root, Slot};
 use serde::{Deserialize, Serialize};
 
 /// The newest block of a validator.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct BlockMark {
     /// Greatest slot ever signed or imported.
     pub max_slot: Slot,

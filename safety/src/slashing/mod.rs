@@ -1,20 +1,22 @@
 //! The slashing rule: whether a message may be signed, given the validator's [`History`].
 //!
 //! Implements minimal EIP-3076 (maximum watermarks), and also keeps the roots of the newest block and attestation so
-//! that they can be repeated. A [`Ruling`] never depends on time, other validators or the caller.
+//! that they can be repeated. [`crate::timeline`] adds the bounds that depend on time.
 
 mod attestation;
 mod block;
+mod floor;
 #[cfg(test)]
 mod tests;
 
 use crate::primitives::{Epoch, PublicKey, RequestId, Root, Slot};
 pub use attestation::{AttestationMark, NewestAttestation};
 pub use block::BlockMark;
+pub use floor::{ActiveFloor, Floor, FloorCause};
 use serde::{Deserialize, Serialize};
 
 /// The parts of a message that the slashing rule needs, for messages that require consensus.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub enum AgreedDuty {
     /// A beacon block.
     Block {
@@ -54,11 +56,13 @@ pub enum Ruling {
     },
     /// The cluster holds no such key; nothing was recorded.
     UnknownKey,
-    /// The cluster was restored and is waiting for a floor; nothing was recorded.
+    /// The cluster is waiting for its operator to resume it; nothing was recorded.
     AwaitingFloor,
 }
 
 /// Why a message is, or might be, slashable. Carries the stored and the requested values.
+///
+/// The archive stores these messages and verifies them, so a released one must not change.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 pub enum Violation {
     /// EIP-3076 condition 2.
@@ -144,10 +148,37 @@ pub enum Violation {
         /// The limit.
         limit: Epoch,
     },
+    /// The slot or target is not above a floor.
+    #[error(
+        "slashing protection: refused by the floor that was set {}; this key signs blocks from slot {} and \
+         attestations from epoch {} on",
+        .0.cause, .0.marks.slot.saturating_add(1), .0.marks.target.saturating_add(1)
+    )]
+    BelowFloor(ActiveFloor),
+    /// Only the source is below a floor. Waiting does not help while the chain does not justify.
+    #[error(
+        "slashing protection: source epoch {asked} is below the floor that was set {}; this key attests once epoch {} \
+         or a later one is justified. If the chain is not justifying, run `consigner cluster resume --justified-epoch \
+         EPOCH` with the highest justified epoch of your beacon nodes",
+        floor.cause, floor.marks.source
+    )]
+    SourceBelowFloor {
+        /// Source epoch of the request.
+        asked: Epoch,
+        /// The floor.
+        floor: ActiveFloor,
+    },
+    /// Too far ahead of the clock.
+    #[error(
+        "slashing protection: the request is ahead of the clock, whose ceiling is slot {}, source epoch {} and target \
+         epoch {}; check the clocks of the client and the nodes, and genesis-time",
+        .0.slot, .0.source, .0.target
+    )]
+    AboveCeiling(Floor),
 }
 
 /// A validator's signing history, reduced to constant-size watermarks.
-#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct History {
     /// Blocks, if any.
     pub block: Option<BlockMark>,

@@ -295,3 +295,15 @@ fn an_empty_import_changes_nothing() {
     assert!(!history.merge(&empty));
     assert!(!History::default().merge(&empty));
 }
+
+#[test]
+fn an_import_covers_a_history_only_if_it_reaches_every_signed_number() {
+    let mut history = History::default();
+    history.judge(&block(5), &A, None);
+    history.judge(&vote(2, 3), &A, None);
+
+    for (slot, source, target, covers) in [(5, 2, 3, true), (4, 2, 3, false), (5, 1, 3, false), (5, 2, 2, false)] {
+        let import = Floor { slot, source, target }.as_import(PublicKey([1; 48]));
+        assert_eq!(history.is_covered_by(&import), covers, "{import:?}");
+    }
+}

@@ -1,4 +1,5 @@
-//! Each validator's signed maxima, from signed rows, imported history, the baselines of gaps, and floors.
+//! Each validator's signed maxima, from signed rows, imported history, the baselines of gaps, and the floors that
+//! rules 2 to 4 merged into histories. Later floors are left out, because a caller would make them permanent.
 //!
 //! The result is one [`HistoryImport`] per validator, with no watermark below anything that the archive holds.
 

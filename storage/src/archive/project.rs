@@ -219,6 +219,18 @@ impl Projection {
             }
             Change::NodeRetired { node } => (Events::Cluster, event("node_retired").node(*node)),
             Change::Resumed(floor) => (Events::Cluster, event("resumed").marks(Marks::of_floor(floor))),
+            // Floors have always had these two kinds, and the view `low_watermarks` finds them by those.
+            Change::FloorSet { public_key, floor } => {
+                let (events, event) = match public_key {
+                    Some(key) => (Events::Key, event("history_merged").key(*key)),
+                    None => (Events::Cluster, event("resumed")),
+                };
+                (events, event.about(format!("floor set {}", floor.cause)).marks(Marks::of_floor(&floor.marks)))
+            }
+            Change::KeyFloorsCorrected { limit, justified } => {
+                let marks = Marks { source_epoch: *justified, ..Marks::of_floor(limit) };
+                (Events::Cluster, event("key_floors_corrected").marks(marks))
+            }
         };
         Self::Event(events, EventColumns { content: codec::encode(change), ..columns })
     }

@@ -30,6 +30,7 @@ use consigner_raft::restore::{
 use consigner_raft::{Member, ask_old_members};
 use consigner_rules::command::{ClusterIdentity, Floor};
 use consigner_rules::state::Rebirth;
+use consigner_rules::timeline::Correction;
 use consigner_rules::{Command, CommandBatch, Outcome, State};
 use consigner_storage::backup::Restored;
 pub(super) use flags::RestoreArgs;
@@ -144,7 +145,7 @@ async fn reseal(config: &Config, combined: &Combined) -> CommandResult<Resealed>
 
 /// Applies the same command as `cluster resume`, so the same rule holds.
 fn resume(state: &mut State, floor: Floor) -> CommandResult<()> {
-    let commands = vec![Command::Resume(floor)];
+    let commands = vec![Command::CorrectFloors(Correction { asked_at_ms: now_ms(), limit: floor, justified: None })];
     let applied = state.apply(&CommandBatch { proposed_at_ms: now_ms(), checkpoint: None, commands });
     if let Some(Outcome::Resumed { .. }) = applied.outcomes.first() {
         return Ok(());

@@ -3,6 +3,9 @@
 use crate::doctor::report::Verdict;
 use consigner_api::client::admin::{self, Endpoint};
 use consigner_api::wire::MemberStatus;
+use consigner_node::config::Config;
+use consigner_node::serve::network;
+use consigner_raft::TimeStatus;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// Attestations are due a third into a slot of twelve seconds.
@@ -33,7 +36,7 @@ pub fn size(voters: usize, answering: usize) -> Verdict {
         0 => Verdict::fail("there is no cluster yet", "`consigner cluster init`"),
         1 => Verdict::warn(
             "one node: nothing is lost when it dies but every duty until it is back; its disk is the only record, and if \
-             it is restored from an older copy, nobody notices: it would sign twice",
+             it is restored from an older copy, only its clock keeps it from signing twice",
             "three nodes on three machines; until then never start it on a restored disk, use `consigner cluster restore`",
         ),
         _ if answering < quorum => Verdict::fail(
@@ -102,6 +105,47 @@ pub fn state(nodes: &[MemberStatus]) -> Verdict {
         Some((index, nodes)) => Verdict::pass(format!("{} nodes agree at log index {index}", nodes.len())),
         None => Verdict::skip("no two nodes stood at the same log index"),
     }
+}
+
+/// Whether the ceiling and the gap rule protect the cluster, whichever of these nodes leads.
+pub fn clock_protection(nodes: impl IntoIterator<Item = TimeStatus>) -> Verdict {
+    const RISK: &str = "a restored disk can sign twice, and one request from the future can silence a validator";
+    let judge = |node: TimeStatus| match node {
+        TimeStatus { floor_alert: Some(alert), .. } => Verdict::fail(alert, "`consigner cluster resume`"),
+        TimeStatus { is_enabled: false, .. } => Verdict::warn(
+            format!("turned off: {RISK}"),
+            "in production, remove cluster.clock-protection and keys.import.interop-count",
+        ),
+        TimeStatus { has_genesis_time: false, .. } => Verdict::warn(
+            format!("the genesis time is not known, so there is no ceiling and no floor: {RISK}"),
+            "set genesis-time (`curl BEACON-NODE/eth/v1/beacon/genesis`)",
+        ),
+        TimeStatus { is_in_force: false, .. } => Verdict::warn(
+            format!("not in force yet: {RISK}"),
+            "upgrade every member, remove raft.rules-max, and synchronise the clocks",
+        ),
+        TimeStatus { pauses: false, .. } => Verdict::warn(
+            "after an outage of over an hour the cluster signs without `cluster resume`, even keys that were moved",
+            "set cluster.pause-after-outage: true on all nodes",
+        ),
+        TimeStatus { .. } => Verdict::pass(""),
+    };
+
+    let verdicts: Vec<Verdict> = nodes.into_iter().map(judge).collect();
+    if verdicts.is_empty() { Verdict::skip("no node reports it") } else { Verdict::worst(verdicts, "on") }
+}
+
+/// As much of [`clock_protection`] as a configuration shows.
+pub fn configured_clock_protection(config: &Config) -> Verdict {
+    let Ok((network, _)) = network::load(&config.network) else { return Verdict::skip("the network cannot be loaded") };
+    let settings = network::time_settings(config, &network);
+    clock_protection([TimeStatus {
+        is_enabled: settings.is_enabled,
+        has_genesis_time: settings.clock.is_some(),
+        is_in_force: true,
+        pauses: settings.pauses != Some(false),
+        floor_alert: None,
+    }])
 }
 
 /// The bounds of a node's clock minus this machine's, in seconds.
@@ -198,6 +242,23 @@ mod tests {
             (7, 3, Fail),
         ] {
             assert_eq!(size(voters, answering).status, status, "{answering} of {voters}");
+        }
+    }
+
+    #[test]
+    fn each_missing_protection_is_named() {
+        let on =
+            TimeStatus { is_enabled: true, has_genesis_time: true, is_in_force: true, pauses: true, floor_alert: None };
+        for (node, status, reason) in [
+            (on.clone(), Pass, "on"),
+            (TimeStatus { is_enabled: false, ..on.clone() }, Warn, "turned off"),
+            (TimeStatus { has_genesis_time: false, ..on.clone() }, Warn, "genesis time"),
+            (TimeStatus { is_in_force: false, ..on.clone() }, Warn, "not in force"),
+            (TimeStatus { pauses: false, ..on.clone() }, Warn, "over an hour"),
+            (TimeStatus { floor_alert: Some("blocked".into()), ..on.clone() }, Fail, "blocked"),
+        ] {
+            let verdict = clock_protection([on.clone(), node]);
+            assert!(verdict.status == status && verdict.reason.contains(reason), "{}", verdict.reason);
         }
     }
 

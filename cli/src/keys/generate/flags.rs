@@ -90,6 +90,9 @@ pub(in crate::keys) struct GenerateArgs {
     pub(super) import: bool,
     #[command(flatten)]
     pub(super) access: AccessArgs,
+    /// Highest epoch that your beacon nodes have justified; needed without a recent history while the chain is stalled
+    #[arg(long, value_name = "EPOCH")]
+    pub(super) justified_epoch: Option<u64>,
     #[command(flatten)]
     pub(super) enclave: EnclaveArgs,
 }

@@ -75,7 +75,7 @@ pub(super) async fn main(args: GenerateArgs) -> CommandResult {
 
 /// A cluster that is only unavailable does not keep keys from being made.
 async fn importer(args: &GenerateArgs) -> CommandResult<Importer> {
-    let mut importer = Importer::new(&args.access.admin()?, args.enclave.trust(&args.access)?);
+    let mut importer = Importer::new(&args.access.admin()?, args.enclave.trust(&args.access)?, args.justified_epoch);
     match importer.survey().await {
         Err(why @ SendError::Refused { .. }) => Err(failed(format!("nothing was generated or sent: {why}"))),
         Ok(()) | Err(SendError::Call(_) | SendError::Down(_)) => Ok(importer),

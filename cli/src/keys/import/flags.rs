@@ -27,6 +27,9 @@ pub(in crate::keys) struct ImportArgs {
     /// Import these keys (comma-separated) although they were deleted here or ran on two signers; nobody else has them
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     pub(super) accept: Vec<PublicKey>,
+    /// Highest epoch that your beacon nodes have justified; needed without a recent history while the chain is stalled
+    #[arg(long, value_name = "EPOCH")]
+    pub(super) justified_epoch: Option<u64>,
     #[command(flatten)]
     pub(super) enclave: EnclaveArgs,
     #[command(flatten)]

@@ -59,12 +59,18 @@ pub(in crate::keys) struct Importer {
     /// A client for each endpoint, in the order in which they are tried.
     nodes: Vec<ClusterClient>,
     trust: Trust,
+    justified_epoch: Option<u64>,
     weakest: Cell<Option<Encryption>>,
 }
 
 impl Importer {
-    pub(in crate::keys) fn new(client: &ClusterClient, trust: Trust) -> Self {
-        Self { nodes: client.endpoints().iter().map(|url| client.at(url)).collect(), trust, weakest: Cell::new(None) }
+    pub(in crate::keys) fn new(client: &ClusterClient, trust: Trust, justified_epoch: Option<u64>) -> Self {
+        Self {
+            nodes: client.endpoints().iter().map(|url| client.at(url)).collect(),
+            trust,
+            justified_epoch,
+            weakest: Cell::new(None),
+        }
     }
 
     /// Looks at all endpoints and sends nothing. Fails if none may be given secrets, or one is an enclave that nobody
@@ -124,9 +130,20 @@ impl Importer {
                 let now = accepted.encryption();
                 self.weakest.set(Some(self.weakest.get().map_or(now, |before| before.min(now))));
             }
-            keys::import(node, secrets, accepted.recipient(), history, accept).await
+            keys::import(node, secrets, accepted.recipient(), history, accept, self.justified_epoch).await
         })
         .await
+    }
+
+    /// The keys that [`Self::send`] would be refused, with the reasons.
+    pub(in crate::keys) async fn objections(
+        &self,
+        batch: &[PublicKey],
+        history: &str,
+        accept: &[PublicKey],
+    ) -> Result<Vec<KeyStatus>, SendError> {
+        self.once(async |node, _| keys::objections(node, batch, Some(history), accept, self.justified_epoch).await)
+            .await
     }
 
     /// Makes a call at the first node that is accepted and available. An endpoint that led to a wrong node is tried

@@ -64,7 +64,7 @@ async fn import(
     history: Option<&History>,
     client: &ClusterClient,
 ) -> CommandResult<ImportReport> {
-    let mut importer = Importer::new(client, args.enclave.trust(&args.access)?);
+    let mut importer = Importer::new(client, args.enclave.trust(&args.access)?, args.justified_epoch);
     let known: BTreeSet<PublicKey> =
         keys::list(client).await?.into_iter().map(|KeyEntry { pubkey, .. }| pubkey).collect();
     importer.survey().await.context("nothing was sent")?;
@@ -73,7 +73,7 @@ async fn import(
     // Fail before minutes of decryption. Other errors are ignored: older nodes do not know this check.
     if let Some(new) = candidates.iter().filter_map(|candidate| candidate.public_key).find(|key| !known.contains(key))
         && let Err(refusal @ CallError::Status { status: StatusCode::CONFLICT, .. }) =
-            keys::objections(client, &[new], None, &[]).await
+            keys::objections(client, &[new], None, &[], None).await
     {
         return Err(refusal.into());
     }

@@ -13,7 +13,7 @@ use crate::keys::import::{BATCH, Importer, OpenedKey, SourceArgs, open_next};
 use crate::output;
 use crate::progress::Progress;
 use clap::Args;
-use consigner_api::client::{ClusterClient, keys};
+use consigner_api::client::ClusterClient;
 use consigner_api::wire::KeyStatus;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_keys::DecryptPool;
@@ -54,6 +54,9 @@ pub(in crate::keys) struct TakeOverArgs {
     /// Move these keys (comma-separated) although the cluster deleted them and does not know what they signed since
     #[arg(long, value_name = "PUBKEY", value_delimiter = ',')]
     accept: Vec<PublicKey>,
+    /// Highest epoch that your beacon nodes have justified; needed without a recent history while the chain is stalled
+    #[arg(long, value_name = "EPOCH")]
+    justified_epoch: Option<u64>,
     #[command(flatten)]
     enclave: EnclaveArgs,
     #[command(flatten)]
@@ -66,7 +69,7 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     let config = args.source.config().map_err(usage)?;
     let SidesArgs { dry_run, yes, .. } = &args.sides;
     let Sides { database, found, client, cluster, signers } = args.sides.read(Way::Over).await?;
-    let mut importer = Importer::new(&client, args.enclave.trust(&args.sides.access)?);
+    let mut importer = Importer::new(&client, args.enclave.trust(&args.sides.access)?, args.justified_epoch);
     importer.survey().await.context("nothing was changed")?;
     let signers = Arc::new(signers);
     let mut report = args.sides.report();
@@ -138,8 +141,7 @@ async fn refused(
         let theirs = found.validators.iter().filter(|validator| batch.contains(&validator.public_key));
         let history = Interchange::minimal(*root.get_or_insert(ours), theirs.filter_map(|one| one.history.clone()));
         let history = history.to_json();
-        let objections =
-            importer.once(async |node, _| keys::objections(node, batch, Some(&history), accept).await).await;
+        let objections = importer.objections(batch, &history, accept).await;
         for KeyStatus { pubkey, message, .. } in objections? {
             let key = pubkey.and_then(|key| key.parse().ok()).context("the cluster refuses a key without naming it")?;
             refused.insert(key, message.unwrap_or_default());

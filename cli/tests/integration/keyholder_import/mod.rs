@@ -205,7 +205,7 @@ async fn a_process_takes_parcels_that_are_for_it_and_fit_their_keys() {
     let statuses: Vec<&str> = answers.iter().map(|answer| answer.status.as_str()).collect();
     assert_eq!(statuses, ["error", "imported", "error"], "{answers:?}");
     assert!(!site.audit_with(1, &key(4).to_string()).contains(&key(1).to_string()));
-    let plain = keys::import(&client, &[&interop_secret(5)], None, None, &[]).await.unwrap();
+    let plain = keys::import(&client, &[&interop_secret(5)], None, None, &[], None).await.unwrap();
     assert_eq!(plain[0].status, "imported");
 
     site.start_keyholder(1, None).await;

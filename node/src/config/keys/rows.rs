@@ -50,9 +50,20 @@ pub(super) const NODE: &[Key] = &[
     defaulted("node.start-timeout", Duration, "120s", "How long a start may make no progress before the node exits."),
     required("cluster.id", ClusterId, "Random id of the cluster, the same on all nodes."),
     optional("cluster.join-token-file", Path, "File with the one-time token that lets this node join a cluster."),
+    defaulted(
+        "cluster.clock-protection",
+        Switch,
+        "true",
+        "The ceiling, and the floor after an outage; turn off only on test networks.",
+    ),
+    optional(
+        "cluster.pause-after-outage",
+        Switch,
+        "Wait for `cluster resume` after an outage of over an hour; on by default in newly formed clusters.",
+    ),
     defaulted("network", Network, "mainnet", "Network whose fork schedule and genesis apply."),
     optional("genesis-validators-root", Root, "Genesis validators root of the chain; needed with a network file."),
-    optional("genesis-time", Date, "Genesis time, if the network lacks it; for future-slots and keys without history."),
+    optional("genesis-time", Date, "Genesis time, if the network lacks it; for the ceiling, floors and future-slots."),
 ];
 
 pub(super) const ALLOWLISTS: &[Key] = &[

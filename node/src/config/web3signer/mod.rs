@@ -12,7 +12,7 @@ pub use given::{CommandLine, begins_command_line};
 pub use options::help;
 
 use super::error::{Origin, Problem};
-use super::keys::KEYS;
+use super::keys::{self, KEYS};
 use super::settings::{FlagValue, Settings};
 use super::tree::Tree;
 use given::{Given, is_web3signers};
@@ -61,6 +61,10 @@ pub fn gather(
     settings.remarks.extend(remarks);
     let given = merged(line, variables, theirs, &mut settings.problems);
     translate::apply(&mut settings, &given, Purpose::Start);
+    // Web3Signer signs again by itself after any outage, and its operators rely on that.
+    if let Some(pause) = keys::find("cluster.pause-after-outage").filter(|key| !settings.is_set(key.path)) {
+        settings.set(pause, "false", Origin::Default);
+    }
     if settings.unread.is_none() && KEYS.iter().any(|key| key.required && !settings.is_set(key.path)) {
         let what = "a node needs more than Web3Signer's options: an id, certificates and a master key, from --config FILE \
                     or CONSIGNER_* variables. `consigner config from-web3signer --to DIR -- OPTIONS` makes them all";

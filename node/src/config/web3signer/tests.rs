@@ -117,7 +117,8 @@ fn config_file_names_ours_or_theirs() {
     let site = Site::new("", "eth2.network: hoodi");
     let alone = |line: &str| resolve(&gather(None, false, &[], &[], &site.line(line)));
     assert_eq!(alone("--config-file OURS").unwrap().config, site.config("", &[]));
-    assert_eq!(alone("--config-file OURS eth2").unwrap().config, site.config("", &[]));
+    let never_pauses = Config { pause_after_outage: Some(false), ..site.config("", &[]) };
+    assert_eq!(alone("--config-file OURS eth2").unwrap().config, never_pauses);
     let missing = alone("--config-file THEIRS").unwrap_err().to_string();
     assert!(missing.contains("config from-web3signer") && missing.contains("node.id: missing"), "{missing}");
     assert!(Site::new("", "").refusal("--config-file THEIRS eth2", &[]).contains("is empty"));

@@ -96,7 +96,10 @@ impl Sources {
             }
             (Outcome::Secret(secret), _) => {
                 let public_key = public_key.unwrap_or_else(|| secret.public_key());
-                return Some((origin, ImportCandidate { public_key, secret: secret.into(), history: None }));
+                return Some((
+                    origin,
+                    ImportCandidate { justified: None, public_key, secret: secret.into(), history: None },
+                ));
             }
             (Outcome::Duplicate { .. } | Outcome::Known, _) => summary.held += 1,
             (Outcome::Failed(error), _) => {

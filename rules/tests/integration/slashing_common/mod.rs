@@ -189,7 +189,12 @@ fn assert_keys_follow(before: &State, batch: &CommandBatch, applied: &Applied, a
             | Command::NotePositions(_)
             | Command::Resume(_)
             | Command::AdvanceArchive { .. }
-            | Command::SetInstance(_) => false,
+            | Command::SetInstance(_)
+            | Command::NoteTime(_)
+            | Command::RaiseFloor(_)
+            | Command::CorrectFloors(_)
+            | Command::VotersReturned { .. }
+            | Command::ImportKeyWithFloor { .. } => false,
         };
         assert!(batch.commands.iter().any(named), "{public_key} moved by itself");
     }

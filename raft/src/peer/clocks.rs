@@ -1,0 +1,113 @@
+//! The time that nodes tell each other with every call and every answer.
+
+use crate::clock::since_boot_ms;
+use crate::consensus::raft_types::Vote;
+use crate::peer::headers::value;
+use crate::peer::wire;
+use consigner_base::time::now_ms;
+use consigner_rules::codec;
+use consigner_safety::clock::clocks_agree;
+use consigner_safety::lineage::must_believe;
+use consigner_safety::witness::{Report, Witness};
+use consigner_storage::log::Wal;
+use http::{HeaderMap, HeaderName, HeaderValue};
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// The content of [`wire::HEADER_TIME`].
+#[derive(Debug, Clone, Copy)]
+pub struct Stamp {
+    pub report: Report,
+    /// The term in which the sender's log ends.
+    log_term: u64,
+}
+
+impl Stamp {
+    /// `None` for a message from an earlier release.
+    pub fn read(headers: &HeaderMap) -> Option<Self> {
+        let mut numbers = headers.get(wire::HEADER_TIME)?.to_str().ok()?.split('/');
+        let mut next = || numbers.next()?.parse().ok();
+        Some(Self { report: Report { clock_ms: next()?, quiet_since_ms: next()? }, log_term: next()? })
+    }
+}
+
+/// This node's witness, and the latest stamps of its peers.
+pub struct Clocks {
+    wal: Arc<Wal>,
+    state: Mutex<State>,
+}
+
+struct State {
+    witness: Witness,
+    /// Each with this node's time at its arrival.
+    stamps: BTreeMap<u64, (Stamp, u64)>,
+    /// From answers to Raft calls, which only a peer that takes part gives.
+    reports: BTreeMap<u64, Report>,
+}
+
+impl Clocks {
+    pub fn new(wal: Arc<Wal>) -> Self {
+        let witness = Witness::new(now_ms(), since_boot_ms());
+        Self { wal, state: Mutex::new(State { witness, stamps: BTreeMap::new(), reports: BTreeMap::new() }) }
+    }
+
+    /// See [`Witness::stored`].
+    pub fn stored(&self, entry_ms: u64) {
+        self.lock().witness.stored(entry_ms);
+    }
+
+    pub fn own_report(&self) -> Report {
+        self.lock().witness.report(now_ms(), since_boot_ms())
+    }
+
+    pub fn peer_reports(&self) -> BTreeMap<u64, Report> {
+        self.lock().reports.clone()
+    }
+
+    pub fn header(&self) -> (HeaderName, HeaderValue) {
+        let Report { clock_ms, quiet_since_ms } = self.own_report();
+        (HeaderName::from_static(wire::HEADER_TIME), value(&format!("{clock_ms}/{quiet_since_ms}/{}", self.log_term())))
+    }
+
+    /// Records the stamp of a member's message.
+    pub fn note(&self, node: u64, headers: &HeaderMap, is_raft_answer: bool) {
+        let mut state = self.lock();
+        let Some(stamp) = Stamp::read(headers) else {
+            state.stamps.remove(&node);
+            return;
+        };
+
+        state.stamps.insert(node, (stamp, now_ms()));
+        if is_raft_answer {
+            state.reports.insert(node, stamp.report);
+        }
+    }
+
+    /// Whether what this peer says about rollbacks counts: see [`must_believe`].
+    pub fn believes(&self, node: u64) -> bool {
+        let vote = self.wal.vote().and_then(|bytes| codec::decode::<Vote>(&bytes).ok()).unwrap_or_default();
+        let (own_log, own_vote) = (self.log_term(), vote.leader_id().term);
+        self.lock().stamps.get(&node).is_none_or(|(stamp, _)| must_believe(own_log, own_vote, stamp.log_term))
+    }
+
+    /// A warning for each peer whose clock has just been seen to differ from this node's.
+    pub fn disagreements(&self) -> BTreeMap<u64, String> {
+        let state = self.lock();
+        let recent = state.stamps.iter().filter(|(_, (_, arrived_ms))| clocks_agree(*arrived_ms, now_ms()));
+        recent
+            .filter(|(_, (stamp, arrived_ms))| !clocks_agree(stamp.report.clock_ms, *arrived_ms))
+            .map(|(node, (stamp, arrived_ms))| {
+                let seconds = stamp.report.clock_ms.abs_diff(*arrived_ms) / 1_000;
+                (*node, format!("the clocks of this node and node {node} are {seconds} s apart: set the wrong one"))
+            })
+            .collect()
+    }
+
+    fn log_term(&self) -> u64 {
+        self.wal.last().map_or(0, |last| last.term)
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,59 @@
+//! What the operator has to know about the ceiling, the gap rule and the floors.
+
+use crate::cluster::Cluster;
+use crate::status::description::TimeStatus;
+use consigner_base::time::now_ms;
+use consigner_rules::State;
+
+/// How long a refused vote is reported at least, so that monitoring sees it even where epochs are short.
+const ALERT_MIN_MS: u64 = 120_000;
+
+impl Cluster {
+    pub(super) fn time_status(&self) -> TimeStatus {
+        self.read(|state| TimeStatus {
+            is_enabled: self.local.time.is_enabled,
+            has_genesis_time: self.local.time.clock.is_some(),
+            is_in_force: state.timeline().rules().is_some(),
+            pauses: self.local.time.rules(state).is_some_and(|rules| rules.pauses),
+            floor_alert: self.floor_alert(state),
+        })
+    }
+
+    /// Why a floor will not end by itself soon, with the command that corrects it.
+    fn floor_alert(&self, state: &State) -> Option<String> {
+        if state.awaiting_floor() {
+            return None;
+        }
+
+        let timeline = state.timeline();
+        if let Some((floor, clock)) = timeline.floor().zip(self.local.time.clock)
+            && floor.is_ahead(clock, now_ms())
+        {
+            return Some(format!(
+                "the floor is at epoch {}, but the clock shows epoch {}. If the clocks are right now, run `consigner \
+                 cluster resume --at-epoch now`",
+                floor.marks.target,
+                clock.epoch_at(now_ms())
+            ));
+        }
+
+        // A validator that is still blocked asks again in every epoch.
+        let (source, target) = timeline.blocked_vote()?;
+        let earlier_epoch = self.local.time.clock.map(|clock| clock.epoch_at(now_ms().saturating_sub(ALERT_MIN_MS)));
+        if earlier_epoch > Some(target.saturating_add(1)) {
+            return None;
+        }
+        Some(format!(
+            "attestations with source epoch {source} are refused only because of a floor. If your beacon nodes are synced and \
+             the chain is not justifying, run `consigner cluster resume --justified-epoch EPOCH` with the highest epoch \
+             that any of them has justified"
+        ))
+    }
+
+    /// Gives a reason while the next entry may still show a gap, and with it a floor or a pause.
+    pub(crate) fn open_gap(&self) -> Option<&'static str> {
+        self.read(|state| self.local.time.needs_agreed_time(state) && state.timeline().is_gap(now_ms(), None)).then_some(
+            "this node has no recent log entry, so records may be missing; if that lasts, check the clocks and the disks",
+        )
+    }
+}

@@ -1,0 +1,122 @@
+//! Connects the [`Timeline`] and the floors of single keys to the rest of the state.
+
+use super::apply::Step;
+use super::{State, Validator, records};
+use crate::command::{Change, Command, Floor, Outcome, RULES_WITH_TIMELINE, Rejection};
+use crate::primitives::{Epoch, PublicKey};
+use crate::slashing::{ActiveFloor, FloorCause, History};
+use crate::timeline::{Correction, Timeline, stalled_at};
+
+impl State {
+    /// Whether the rules are new enough to have a timeline.
+    #[must_use]
+    pub const fn has_timeline(&self) -> bool {
+        self.rules_version() >= RULES_WITH_TIMELINE
+    }
+
+    /// The log's time, and the cluster's floor.
+    #[must_use]
+    pub const fn timeline(&self) -> &Timeline {
+        &self.timeline
+    }
+
+    /// The higher of the validator's own floor and the cluster's.
+    #[must_use]
+    pub fn floor_of(&self, validator: &Validator) -> Option<ActiveFloor> {
+        self.timeline.floor_with(validator.floor)
+    }
+
+    /// The validator's history, raised to its floor.
+    #[must_use]
+    pub fn covered(&self, validator: &Validator) -> History {
+        let mut history = validator.history;
+        if let Some(floor) = self.floor_of(validator) {
+            // A merge does not read the key.
+            history.merge(&floor.marks.as_import(PublicKey([0; PublicKey::LENGTH])));
+        }
+        history
+    }
+
+    /// The highest source and target on record. Votes that were signed here take precedence over imported ones, which
+    /// may be another signer's floor.
+    #[must_use]
+    pub fn highest_vote(&self) -> Option<(Epoch, Epoch)> {
+        let marks = || self.validators.values().filter_map(|validator| validator.history.attestation);
+        let highest = |one: (Epoch, Epoch), other: (Epoch, Epoch)| (one.0.max(other.0), one.1.max(other.1));
+
+        let signed_here = marks().filter_map(|mark| Some((mark.newest?.source, mark.max_target)));
+        signed_here.reduce(highest).or_else(|| marks().map(|mark| (mark.max_source, mark.max_target)).reduce(highest))
+    }
+}
+
+impl Step<'_> {
+    /// Applies the time of the entry whose first command this is.
+    pub(super) fn advance_time(&mut self, first: Option<&Command>) {
+        if !self.state.has_timeline() || self.now_ms == 0 {
+            return;
+        }
+
+        let note = if let Some(Command::NoteTime(note)) = first { Some(*note) } else { None };
+        let mut timeline = std::mem::take(&mut self.state.timeline);
+        timeline.advance(self.now_ms, note, || stalled_at(self.state.highest_vote()));
+        self.state.timeline = timeline;
+    }
+
+    /// Updates the digest and reports a new floor, once for the whole entry.
+    pub(super) fn record_timeline(&mut self, before: &Timeline) {
+        let after = &self.state.timeline;
+        if let Some(record) = records::timeline_record(after) {
+            self.state.digest.replace(records::timeline_record(before), record);
+        }
+        if let Some(floor) = after.floor().filter(|floor| before.floor() != Some(*floor)) {
+            self.changes.push(Change::FloorSet { public_key: None, floor });
+        }
+    }
+
+    pub(super) fn raise_floor(&mut self, marks: Floor) -> Outcome {
+        let stall = stalled_at(self.state.highest_vote());
+        self.state.timeline.raise(ActiveFloor { marks, cause: FloorCause::Restart, set_at_ms: self.now_ms }, stall);
+        Outcome::TimelineUpdated
+    }
+
+    pub(super) fn set_key_floor(&mut self, public_key: PublicKey, marks: Floor) {
+        let held = &mut self.state.validators.entry(public_key).or_default().floor;
+        // The source may be the operator's word, which replaces an earlier guess.
+        let marks = held.map_or(marks, |earlier| Floor { source: marks.source, ..earlier.marks.max(marks) });
+        let floor = ActiveFloor { marks, cause: FloorCause::Import, set_at_ms: self.now_ms };
+
+        let before = held.replace(floor).map(|before| records::key_floor_record(&public_key, &before));
+        self.state.digest.replace(before, records::key_floor_record(&public_key, &floor));
+        self.changes.push(Change::FloorSet { public_key: Some(public_key), floor });
+    }
+
+    pub(super) fn correct_floors(&mut self, correction: &Correction) -> Outcome {
+        let state = &mut *self.state;
+        let is_restored = state.awaits_first_resume();
+        let Some(limit) = state.timeline.resume(self.now_ms, correction, is_restored) else {
+            return Outcome::Rejected(Rejection::CorrectionOutdated);
+        };
+        if let Some(wait) = state.floor.take_if(|_| is_restored) {
+            state.digest.remove(&records::floor_record(&wait));
+        }
+
+        let mut is_any_corrected = false;
+        for (public_key, validator) in &mut state.validators {
+            let Some(floor) = &mut validator.floor else { continue };
+            let corrected = floor.corrected(limit, correction.justified);
+            if corrected != *floor {
+                let before = records::key_floor_record(public_key, floor);
+                state.digest.replace(Some(before), records::key_floor_record(public_key, &corrected));
+                *floor = corrected;
+                is_any_corrected = true;
+            }
+        }
+        if is_any_corrected {
+            // One change for each key could exceed the size of an outbox row.
+            self.changes.push(Change::KeyFloorsCorrected { limit, justified: correction.justified });
+        }
+
+        let below = state.validators.values().filter(|validator| state.covered(validator) != validator.history);
+        Outcome::Resumed { raised: below.count() as u64 }
+    }
+}

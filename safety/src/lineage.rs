@@ -1,0 +1,100 @@
+//! Forks of the log. A quorum that goes on after losing records starts a branch, which Raft does not provide for.
+
+use serde::{Deserialize, Serialize};
+
+/// Branch points that are remembered. A node that was away for more outages than this cannot be checked.
+const BRANCHES_MAX: usize = 16;
+
+/// A branch follows a gap, so its term is higher by about as many seconds at least. Failed elections add fewer.
+const BRANCH_LEAP_MIN: u64 = 8;
+
+/// The points at which a log went on although records may have been lost.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Lineage {
+    entries: u64,
+    /// Number and time of the first entry of each branch, oldest first.
+    branches: Vec<(u64, u64)>,
+}
+
+impl Lineage {
+    pub(crate) const fn count_entry(&mut self) {
+        self.entries = self.entries.saturating_add(1);
+    }
+
+    pub(crate) fn branch(&mut self, now_ms: u64) {
+        if self.branches.len() == BRANCHES_MAX {
+            self.branches.remove(0);
+        }
+        self.branches.push((self.entries, now_ms));
+    }
+
+    pub(crate) fn last_branch(&self) -> Option<u64> {
+        self.branches.last().map(|(entry, _)| *entry)
+    }
+
+    /// Whether this log holds every entry of `earlier`, as far as the branch points show.
+    pub fn continues(&self, earlier: &Self) -> bool {
+        let branch = self.branches.iter().rfind(|(entry, _)| *entry <= earlier.entries);
+        let is_forgotten = branch.is_none() && self.branches.len() == BRANCHES_MAX;
+        self.entries >= earlier.entries && (branch == earlier.branches.last() || is_forgotten)
+    }
+}
+
+/// The term in which a quorum goes on without a voter that may have more records.
+///
+/// That voter may also know later terms. Elections are rarer than seconds, so the clock outranks them all.
+pub const fn branch_term(now_ms: u64) -> u64 {
+    now_ms / 1_000
+}
+
+/// Whether a node must believe a peer which says that it was rolled back. Logs are given by the term of their last entry.
+///
+/// A peer whose log ends earlier may speak for a branch that the cluster has left. The same holds from the moment that
+/// this node has voted in a [`branch_term`]: the leader may hold the first entry of the branch already. A peer that is
+/// only behind says the same again once it has caught up.
+pub const fn must_believe(own_log: u64, own_vote: u64, peer_log: u64) -> bool {
+    peer_log >= own_log && own_vote.saturating_sub(peer_log) < BRANCH_LEAP_MIN
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// One entry for each item: 0 for an ordinary one, or the time of a branch.
+    fn log(entries: impl IntoIterator<Item = u64>) -> Lineage {
+        let mut lineage = Lineage::default();
+        for time in entries {
+            lineage.count_entry();
+            if time > 0 {
+                lineage.branch(time);
+            }
+        }
+        lineage
+    }
+
+    #[test]
+    fn a_log_continues_its_own_past_and_no_other_branch() {
+        let entries = [0, 0, 50, 0, 70, 0];
+        for length in 0..=entries.len() {
+            assert!(log(entries).continues(&log(entries.into_iter().take(length))), "{length}");
+        }
+        for other in [&[0, 0, 0][..], &[0, 50], &[0, 0, 51], &[0, 0, 50, 0, 0], &[0, 0, 50, 0, 70, 0, 0]] {
+            assert!(!log(entries).continues(&log(other.iter().copied())), "{other:?}");
+        }
+    }
+
+    #[test]
+    fn only_a_peer_of_the_current_branch_is_believed() {
+        let branch = branch_term(13_999);
+        assert_eq!(branch, 13);
+
+        assert!(must_believe(5, 6, 5) && must_believe(5, branch, branch));
+        assert!(!must_believe(6, 6, 5) && !must_believe(5, branch, 5));
+    }
+
+    #[test]
+    fn a_node_that_was_away_for_many_outages_is_not_taken_for_a_fork() {
+        assert!(log(1..=40).continues(&log(1..=3)));
+        assert!(!log(1..=40).continues(&log([0; 30])));
+    }
+}

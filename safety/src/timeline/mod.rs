@@ -1,0 +1,267 @@
+//! The rule for lost time.
+//!
+//! Every log entry carries its leader's time, and a running cluster writes one every few seconds. A log that lacks
+//! records therefore has a gap in its time, whatever lost them. After a gap, everything up to the ceiling counts as
+//! signed.
+
+#[cfg(test)]
+mod tests;
+
+use crate::clock::SlotClock;
+use crate::lineage::Lineage;
+use crate::primitives::{Epoch, Root};
+use crate::slashing::{ActiveFloor, AgreedDuty, Floor, FloorCause, HighWatermark, History, Ruling, Violation};
+use serde::{Deserialize, Serialize};
+
+/// Entries further apart than this have a gap between them. A failover or a restart of all nodes takes less.
+pub const GAP_MS: u64 = 12_000;
+
+/// After a longer gap, the keys may well have been moved to another signer.
+pub const LONG_GAP_MS: u64 = 3_600_000;
+
+/// The settings of the ceiling and the gap rule.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct TimeRules {
+    /// The chain's clock.
+    pub clock: SlotClock,
+    /// Whether the cluster waits for its operator after a gap of over [`LONG_GAP_MS`].
+    pub pauses: bool,
+}
+
+/// What a leader adds to an entry whose time alone does not tell enough.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimeNote {
+    /// The settings from this entry on; `None` turns the ceiling and the gap rule off.
+    pub rules: Option<TimeRules>,
+    /// See [`crate::witness::quiet_since`].
+    pub quiet_since_ms: Option<u64>,
+}
+
+/// The operator's word in `cluster resume`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Correction {
+    /// When it was given.
+    pub asked_at_ms: u64,
+    /// Nothing above this was signed anywhere.
+    pub limit: Floor,
+    /// The highest epoch that any beacon node in use has seen justified.
+    pub justified: Option<Epoch>,
+}
+
+/// The part of the replicated state that depends on time.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Timeline {
+    rules: Option<TimeRules>,
+    pauses_by_default: bool,
+    /// The newest time of any entry. Under the rules, only the operator can set it back.
+    newest_ms: Option<u64>,
+    floor: Option<ActiveFloor>,
+    /// The source to which the floor falls back when every voter has returned.
+    fallback_source: Option<Epoch>,
+    /// The start of the gap after which the cluster waits for its operator.
+    paused_since_ms: Option<u64>,
+    /// Source and target of the last vote that was refused only for a floor's source.
+    blocked_vote: Option<(Epoch, Epoch)>,
+    lineage: Lineage,
+}
+
+impl Timeline {
+    /// For a cluster that is newly formed or restored. An upgraded one starts from the default.
+    pub fn of_new_cluster() -> Self {
+        Self { pauses_by_default: true, ..Self::default() }
+    }
+
+    /// Takes the time of the next entry, before its commands are applied. [`stalled_at`] is asked only after a gap.
+    pub fn advance(&mut self, now_ms: u64, note: Option<TimeNote>, stalled_at: impl FnOnce() -> Option<Epoch>) {
+        self.lineage.count_entry();
+        if let Some(note) = note {
+            self.rules = note.rules;
+        }
+        let (Some(rules), Some(newest_ms)) = (self.rules, self.newest_ms) else {
+            self.newest_ms = Some(now_ms);
+            return;
+        };
+
+        let latest_ms = newest_ms.max(now_ms);
+        let marks = Floor::covering(rules.clock, latest_ms);
+        let is_gap = self.is_gap(now_ms, note.and_then(|note| note.quiet_since_ms));
+        // No gap would show until the clocks have caught up with the log, so that time is covered in advance.
+        let is_behind = latest_ms - now_ms > GAP_MS && !self.floor.is_some_and(|floor| floor.marks.reaches(&marks));
+        if is_gap || is_behind {
+            self.raise(ActiveFloor { marks, cause: FloorCause::Gap, set_at_ms: now_ms }, stalled_at());
+        }
+
+        if is_gap && rules.pauses && now_ms - newest_ms > LONG_GAP_MS {
+            self.paused_since_ms.get_or_insert(newest_ms);
+        }
+        self.newest_ms = Some(latest_ms);
+    }
+
+    /// Whether records could have been committed between the newest entry and one with this time.
+    pub fn is_gap(&self, now_ms: u64, quiet_since_ms: Option<u64>) -> bool {
+        self.newest_ms.is_some_and(|newest_ms| {
+            now_ms.saturating_sub(newest_ms) > GAP_MS && quiet_since_ms.is_none_or(|since_ms| since_ms > newest_ms)
+        })
+    }
+
+    /// Raises the floor because records may be lost. See [`stalled_at`].
+    pub fn raise(&mut self, floor: ActiveFloor, stalled_at: Option<Epoch>) {
+        let settled_source = self.fallback_source.or(self.floor.map(|before| before.marks.source));
+        // A key whose own record is older may have lost a vote with the source of the stall.
+        self.fallback_source = stalled_at.map(|justified| justified.max(settled_source.unwrap_or(0)));
+        self.floor = Some(floor.max(self.floor));
+        self.lineage.branch(floor.set_at_ms);
+    }
+
+    /// Judges a message of an entry with the time `now_ms`, and records it in `history` if it is safe.
+    ///
+    /// A floor refuses repeats too: a rollback can bring back a record that was never committed.
+    pub fn judge(
+        &mut self,
+        now_ms: u64,
+        (history, key_floor): (&mut History, Option<ActiveFloor>),
+        (duty, signing_root): (&AgreedDuty, &Root),
+        limit: Option<&HighWatermark>,
+    ) -> Ruling {
+        if self.paused_since_ms.is_some() {
+            return Ruling::AwaitingFloor;
+        }
+
+        // A conflict with a real record tells the operator more than a floor does.
+        let mut recorded = *history;
+        let ruling = recorded.judge(duty, signing_root, limit);
+        if let Ruling::Refused(_) = ruling {
+            return ruling;
+        }
+        if let Err(violation) = self.check_bounds(now_ms, key_floor, duty) {
+            return Ruling::Refused(violation);
+        }
+
+        *history = recorded;
+        ruling
+    }
+
+    fn check_bounds(
+        &mut self,
+        now_ms: u64,
+        key_floor: Option<ActiveFloor>,
+        duty: &AgreedDuty,
+    ) -> Result<(), Violation> {
+        let ceiling = self.rules.map(|rules| Floor::ceiling(rules.clock, now_ms));
+        if let Some(ceiling) = ceiling.filter(|ceiling| !ceiling.covers(duty)) {
+            return Err(Violation::AboveCeiling(ceiling));
+        }
+
+        let Some(floor) = self.floor_with(key_floor) else { return Ok(()) };
+        match *duty {
+            AgreedDuty::Block { slot } if slot <= floor.marks.slot => Err(Violation::BelowFloor(floor)),
+            AgreedDuty::Attestation { target_epoch, .. } if target_epoch <= floor.marks.target => {
+                Err(Violation::BelowFloor(floor))
+            }
+            AgreedDuty::Attestation { source_epoch, target_epoch } if source_epoch < floor.marks.source => {
+                self.blocked_vote = Some((source_epoch, target_epoch));
+                Err(Violation::SourceBelowFloor { asked: source_epoch, floor })
+            }
+            AgreedDuty::Attestation { target_epoch, .. } => {
+                // A validator that is still blocked is refused again in every epoch.
+                self.blocked_vote.take_if(|(_, blocked)| target_epoch.saturating_sub(*blocked) > 1);
+                Ok(())
+            }
+            AgreedDuty::Block { .. } | AgreedDuty::VoluntaryExit { .. } => Ok(()),
+        }
+    }
+
+    /// Ends a pause, or the wait of a cluster that `is_restored`, and corrects the floor.
+    ///
+    /// Returns the limit for the floors of single keys; `None`, and changes nothing, if the word is too old to hold.
+    pub fn resume(&mut self, now_ms: u64, correction: &Correction, is_restored: bool) -> Option<Floor> {
+        let limit = match self.rules {
+            Some(_) if now_ms.abs_diff(correction.asked_at_ms) > GAP_MS => return None,
+            Some(rules) => correction.limit.max(Floor::covering(rules.clock, now_ms)),
+            None => correction.limit,
+        };
+
+        // Another signer may have had the keys until now, and no voter knows what that one signed.
+        if self.paused_since_ms.take().is_some() || is_restored {
+            self.floor = Some(ActiveFloor { marks: limit, cause: FloorCause::Resume, set_at_ms: now_ms });
+            self.fallback_source = None;
+        }
+        if correction.justified.is_some() {
+            self.fallback_source = None;
+            self.blocked_vote = None;
+        }
+
+        self.floor = self.floor.map(|floor| floor.corrected(limit, correction.justified));
+        self.newest_ms = Some(now_ms);
+        Some(limit)
+    }
+
+    /// Names the gap whose bound on the source ends once every voter follows this log, if there is one.
+    pub fn awaited_return(&self) -> Option<u64> {
+        self.fallback_source.and(self.lineage.last_branch())
+    }
+
+    /// Every voter has followed this log past the `gap`, so none of them had a committed record that it lacks.
+    pub fn voters_returned(&mut self, gap: u64) {
+        if self.awaited_return() == Some(gap)
+            && let Some((floor, source)) = self.floor.as_mut().zip(self.fallback_source.take())
+        {
+            floor.marks.source = floor.marks.source.min(source);
+            self.blocked_vote = None;
+        }
+    }
+
+    /// A member has left, and can no longer show whether records are lost.
+    pub const fn member_left(&mut self) {
+        self.fallback_source = None;
+    }
+
+    /// The settings, if the ceiling and the gap rule are on.
+    pub const fn rules(&self) -> Option<TimeRules> {
+        self.rules
+    }
+
+    /// The value of [`TimeRules::pauses`] where the operator has not chosen one.
+    pub const fn pauses_by_default(&self) -> bool {
+        self.pauses_by_default
+    }
+
+    /// The newest time of any entry.
+    pub const fn newest_ms(&self) -> Option<u64> {
+        self.newest_ms
+    }
+
+    /// The floor of all keys.
+    pub const fn floor(&self) -> Option<ActiveFloor> {
+        self.floor
+    }
+
+    /// The floor of a key that may also have one of its own.
+    pub fn floor_with(&self, key_floor: Option<ActiveFloor>) -> Option<ActiveFloor> {
+        key_floor.map(|own| own.max(self.floor)).or(self.floor)
+    }
+
+    /// The start of the gap after which the cluster waits for its operator, if it does.
+    pub const fn paused_since_ms(&self) -> Option<u64> {
+        self.paused_since_ms
+    }
+
+    /// Source and target of the last vote that was refused only for a floor's source, unless that has ended.
+    pub const fn blocked_vote(&self) -> Option<(Epoch, Epoch)> {
+        self.blocked_vote
+    }
+
+    /// Where this log may have forked.
+    pub const fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+}
+
+/// The last justified epoch, if these votes (source and target) show a chain that is not justifying.
+///
+/// A source lags by one epoch on a healthy chain, and by two after a poor epoch. One current source disproves a stall:
+/// the other votes come from stale beacon nodes.
+pub fn stalled_at(votes: impl IntoIterator<Item = (Epoch, Epoch)>) -> Option<Epoch> {
+    let (source, target) = votes.into_iter().fold((0, 0), |max, vote| (vote.0.max(max.0), vote.1.max(max.1)));
+    (target.saturating_sub(source) > 2).then_some(source)
+}

@@ -1,0 +1,96 @@
+//! Proof that a silence in the log hides no record.
+//!
+//! Every record is stored by a quorum, and any two quorums share a node. So if a quorum has been running since the
+//! newest entry and has stored nothing later, nothing later was committed.
+
+use crate::clock::clocks_agree;
+use crate::quorum::is_quorum;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Time services slew the wall clock and the monotonic clock alike, so a larger difference is a step.
+const STEP_MIN_MS: u64 = 1_000;
+
+/// What one process knows about its own past. It is never stored: a disk could be rolled back with it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+pub struct Witness {
+    quiet_since_ms: u64,
+    /// Wall clock minus monotonic clock. It changes when a machine is reverted with its memory.
+    origin_ms: u64,
+}
+
+/// What a node tells its peers about time.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Report {
+    /// Its wall clock.
+    pub clock_ms: u64,
+    /// Since this time it has run without a jump of its clocks, and it has stored no entry with a later time.
+    pub quiet_since_ms: u64,
+}
+
+impl Witness {
+    /// A process that starts now.
+    pub const fn new(wall_ms: u64, monotonic_ms: u64) -> Self {
+        Self { quiet_since_ms: wall_ms, origin_ms: wall_ms.saturating_sub(monotonic_ms) }
+    }
+
+    /// Must be called before an entry is acknowledged. The entry counts even if a leader truncates it later.
+    pub fn stored(&mut self, entry_ms: u64) {
+        self.quiet_since_ms = self.quiet_since_ms.max(entry_ms);
+    }
+
+    /// Starts over if the clocks have jumped.
+    pub const fn report(&mut self, wall_ms: u64, monotonic_ms: u64) -> Report {
+        let fresh = Self::new(wall_ms, monotonic_ms);
+        if fresh.origin_ms.abs_diff(self.origin_ms) >= STEP_MIN_MS {
+            *self = fresh;
+        }
+        Report { clock_ms: wall_ms, quiet_since_ms: self.quiet_since_ms }
+    }
+}
+
+/// The earliest time since which a whole quorum has been quiet.
+///
+/// A report counts only if its clock agrees with `now_ms`, which also rules out an old report. Without a quorum of those
+/// the result is `None`, and the leader must not propose: its own clock may be the wrong one.
+pub fn quiet_since(voters: &[BTreeSet<u64>], reports: &BTreeMap<u64, Report>, now_ms: u64) -> Option<u64> {
+    let current = reports.iter().filter(|(_, report)| clocks_agree(report.clock_ms, now_ms));
+    let by_time: BTreeSet<(u64, u64)> = current.map(|(node, report)| (report.quiet_since_ms, *node)).collect();
+
+    let mut quiet = BTreeSet::new();
+    for (since_ms, node) in by_time {
+        quiet.insert(node);
+        if is_quorum(voters, &quiet) {
+            return Some(since_ms);
+        }
+    }
+    None
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_entry_or_a_jump_of_the_clocks_ends_the_quiet() {
+        let mut witness = Witness::new(100_000, 7_000);
+        assert_eq!(witness.report(200_999, 107_000).quiet_since_ms, 100_000);
+
+        witness.stored(150_000);
+        witness.stored(140_000);
+        assert_eq!(witness.report(200_000, 107_000).quiet_since_ms, 150_000);
+        assert_eq!(witness.report(201_000, 107_000).quiet_since_ms, 201_000);
+        assert_eq!(witness.report(300_000, 206_000).quiet_since_ms, 201_000);
+    }
+
+    #[test]
+    fn only_a_quorum_of_current_reports_counts() {
+        let voters = [BTreeSet::from([1, 2, 3])];
+        let reports = [(1, 100_000, 30), (2, 96_000, 10), (3, 100_000, 20), (9, 104_000, 0)]
+            .map(|(node, clock_ms, quiet_since_ms)| (node, Report { clock_ms, quiet_since_ms }))
+            .into();
+
+        assert_eq!(quiet_since(&voters, &reports, 100_000), Some(20));
+        assert_eq!(quiet_since(&voters, &reports, 100_001), Some(30));
+        assert_eq!(quiet_since(&voters, &reports, 104_001), None);
+    }
+}
