@@ -1,0 +1,248 @@
+//! Explores every order of a few entries, epochs and faults. docs/SAFETY.md lists the bounds and what is left out.
+
+#![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "tests")]
+
+mod world;
+
+use stateright::{Checker, HasDiscoveries, Model, Property};
+use world::{Command, Group, NODES, TICK_MS, World, members};
+
+const NEVER_TWO: &str = "never two";
+const SIGNS_AGAIN: &str = "signs again";
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Fault {
+    Crash,
+    /// Replaces the snapshot that was taken of all machines at the start.
+    Snapshot,
+    RestoreDisks,
+    RestoreOneDisk,
+    RevertMemory,
+    /// The snapshots have been running beside the originals, and clients now reach those.
+    RunCopies,
+    LoseAppends,
+    /// Makes clocks wrong by so many milliseconds.
+    SetClock(i64),
+    LongOutage,
+    ChainJustifies,
+}
+
+/// The assumptions of the model, which are the limits in docs/INVARIANTS.md.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Limit {
+    RollbackIsLongerThanAGap,
+    OneCopyRuns,
+    RemovedNodesAreErased,
+    ClocksAreRightAroundARollback,
+    LostDeletionIsAnHourOld,
+    StallOutlastsLostRecords,
+    OperatorKnowsJustifiedEpoch,
+}
+
+/// How `babbffb0` differs.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum OldRule {
+    NoGapRule,
+    /// A branch keeps its low term, and a snapshot is installed unchecked.
+    UnrankedForks,
+    SilenceIsProof,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
+struct Bounds {
+    entries: u8,
+    epochs: u8,
+    faults: u8,
+}
+
+#[derive(Debug, Clone, Copy)]
+struct Scenario {
+    faults: &'static [Fault],
+    commands: &'static [Command],
+    is_stalled: bool,
+    bounds: Bounds,
+    dropped: Option<Limit>,
+    old: &'static [OldRule],
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Action {
+    Tick,
+    Commit { leader: usize, group: Group, command: Command },
+    Inject(Fault, Group),
+}
+
+impl Model for Scenario {
+    /// The world, and what is left of the bounds.
+    type State = (World, Bounds);
+    type Action = Action;
+
+    fn init_states(&self) -> Vec<Self::State> {
+        vec![(World::new(self), self.bounds)]
+    }
+
+    fn actions(&self, (world, left): &Self::State, actions: &mut Vec<Action>) {
+        // Only an entry can sign twice, and the check for "signs again" adds its own.
+        if left.entries == 0 {
+            return;
+        }
+
+        for group in 1..1 << NODES {
+            // As in the election driver, the highest id wins among equal logs.
+            if let Some(leader) = members(group).filter(|leader| world.may_lead(*leader, group)).last() {
+                actions.extend(self.commands.iter().map(|&command| Action::Commit { leader, group, command }));
+            }
+        }
+        if left.epochs > 0 {
+            actions.push(Action::Tick);
+        }
+        if left.faults > 0 {
+            for &fault in self.faults {
+                actions.extend((1..=0b0111).map(|group| Action::Inject(fault, group)));
+            }
+        }
+    }
+
+    fn next_state(&self, state: &Self::State, action: Action) -> Option<Self::State> {
+        let (mut world, mut left) = state.clone();
+        match action {
+            Action::Tick => {
+                world.tick();
+                left.epochs -= 1;
+            }
+            Action::Commit { leader, group, command } => {
+                left.entries -= u8::from(world.commit(self, leader, group, command).is_some());
+            }
+            Action::Inject(fault, group) => {
+                world.inject(self, fault, group)?;
+                left.faults -= 1;
+            }
+        }
+        (world != state.0).then_some((world, left))
+    }
+
+    fn properties(&self) -> Vec<Property<Self>> {
+        let mut properties = vec![Property::<Self>::always(NEVER_TWO, |_, (world, _)| !world.has_signed_twice)];
+        if self.dropped.is_none() && self.old.is_empty() {
+            properties.push(Property::<Self>::always(SIGNS_AGAIN, |scenario, (world, _)| {
+                world.clone().signs_again(scenario)
+            }));
+        }
+        properties
+    }
+}
+
+impl Scenario {
+    const fn within(self, entries: u8, epochs: u8, faults: u8) -> Self {
+        Self { bounds: Bounds { entries, epochs, faults }, ..self }
+    }
+
+    fn holds(self) {
+        let checker = self.checker().finish_when(HasDiscoveries::AnyFailures).spawn_dfs().join();
+        if let Some((property, path)) = checker.discoveries().into_iter().next() {
+            panic!("{self:?} breaks \"{property}\": {:?}", path.into_actions());
+        }
+        println!("{} states: {self:?}", checker.unique_state_count());
+    }
+
+    fn signs_twice(self) {
+        let checker = self.checker().spawn_dfs().join();
+        let path = checker.discovery(NEVER_TWO).unwrap_or_else(|| panic!("no counterexample for {self:?}"));
+        println!("{:?}, {:?}: {:?}", self.dropped, self.old, path.into_actions());
+    }
+}
+
+const RESTORED_DISKS: Scenario = Scenario {
+    faults: &[Fault::RestoreDisks],
+    commands: &[Command::Sign],
+    is_stalled: false,
+    bounds: Bounds { entries: 2, epochs: 2, faults: 1 },
+    dropped: None,
+    old: &[],
+};
+
+const MACHINES: Scenario = Scenario {
+    faults: &[
+        Fault::Crash,
+        Fault::Snapshot,
+        Fault::RestoreDisks,
+        Fault::RevertMemory,
+        Fault::LoseAppends,
+        Fault::RunCopies,
+    ],
+    ..RESTORED_DISKS
+};
+
+const CLOCKS: Scenario = Scenario {
+    faults: &[
+        Fault::RestoreDisks,
+        Fault::SetClock(-4_000),
+        Fault::SetClock(-(TICK_MS as i64)),
+        Fault::SetClock(9 * 3_600_000),
+    ],
+    ..RESTORED_DISKS
+};
+
+const STALLED_CHAIN: Scenario = Scenario {
+    faults: &[Fault::Crash, Fault::RestoreDisks, Fault::ChainJustifies],
+    commands: &[Command::Sign, Command::Resume],
+    is_stalled: true,
+    ..RESTORED_DISKS
+};
+
+const OPERATOR: Scenario = Scenario {
+    faults: &[Fault::RestoreDisks, Fault::LongOutage],
+    commands: &[Command::Sign, Command::Resume, Command::DeleteKey, Command::Replace],
+    ..RESTORED_DISKS
+};
+
+#[test]
+fn one_fault_neither_signs_twice_nor_silences_the_key() {
+    for scenario in [MACHINES, CLOCKS, STALLED_CHAIN, OPERATOR] {
+        scenario.within(2, 1, 1).holds();
+    }
+}
+
+/// Too slow without optimization: `.ci/scheduled model` runs it.
+#[test]
+#[cfg(not(debug_assertions))]
+fn several_faults_neither_sign_twice_nor_silence_the_key() {
+    RESTORED_DISKS.within(5, 2, 1).holds();
+    for scenario in [MACHINES, CLOCKS, STALLED_CHAIN, OPERATOR] {
+        scenario.within(3, 2, 2).holds();
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn every_limit_is_needed() {
+    let signing = &[Command::Sign];
+    let resuming = Scenario { commands: &[Command::Sign, Command::Resume], ..RESTORED_DISKS };
+    let replacing = Scenario { commands: &[Command::Sign, Command::Replace], ..RESTORED_DISKS };
+    let deleting = Scenario { commands: &[Command::Sign, Command::DeleteKey], ..RESTORED_DISKS };
+    for (limit, scenario) in [
+        (Limit::RollbackIsLongerThanAGap, RESTORED_DISKS),
+        (Limit::OneCopyRuns, MACHINES),
+        (Limit::RemovedNodesAreErased, replacing.within(4, 2, 1)),
+        (Limit::ClocksAreRightAroundARollback, CLOCKS.within(2, 1, 2)),
+        (Limit::LostDeletionIsAnHourOld, deleting.within(3, 2, 1)),
+        (Limit::StallOutlastsLostRecords, Scenario { commands: signing, ..STALLED_CHAIN.within(3, 2, 2) }),
+        (Limit::OperatorKnowsJustifiedEpoch, resuming.within(3, 2, 1)),
+    ] {
+        Scenario { dropped: Some(limit), ..scenario }.signs_twice();
+    }
+}
+
+#[test]
+#[ignore = "slow"]
+fn each_old_rule_signs_twice() {
+    let without_gap_rule = Scenario { old: &[OldRule::NoGapRule], ..RESTORED_DISKS };
+    without_gap_rule.signs_twice();
+    Scenario { faults: &[Fault::RevertMemory], ..without_gap_rule }.signs_twice();
+
+    // One restored disk does no harm even without the gap rule, so these two are faults of their own.
+    let one_disk = Scenario { faults: &[Fault::RestoreOneDisk], ..without_gap_rule.within(4, 2, 1) };
+    one_disk.holds();
+    Scenario { old: &[OldRule::NoGapRule, OldRule::UnrankedForks], ..one_disk }.signs_twice();
+    Scenario { old: &[OldRule::NoGapRule, OldRule::SilenceIsProof], ..one_disk }.signs_twice();
+}
