@@ -9,6 +9,7 @@ use consigner_keys::development::interop_secret;
 use consigner_rules::{Epoch, Network, PublicKey, Root, SigningType};
 use futures::future::join_all;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval, timeout};
@@ -70,8 +71,33 @@ pub(super) async fn exits(recorder: &RequestRecorder, node: u64, count: usize, w
     signed
 }
 
+/// The justified epoch of a stalled chain; 0 while it justifies.
+#[derive(Default)]
+pub(super) struct Justification(AtomicU64);
+
+impl Justification {
+    /// Returns the last epoch that is justified.
+    pub fn stall(&self) -> Epoch {
+        let justified = epoch();
+        self.0.store(justified, Ordering::Relaxed);
+        justified
+    }
+
+    pub fn recover(&self) {
+        self.0.store(0, Ordering::Relaxed);
+    }
+
+    fn source_for(&self, target: Epoch) -> Epoch {
+        match self.0.load(Ordering::Relaxed) {
+            0 => target - 1,
+            justified => justified.min(target - 1),
+        }
+    }
+}
+
 #[derive(Clone)]
 pub(super) struct Clients {
+    pub justification: Arc<Justification>,
     pub recorder: Arc<RequestRecorder>,
     pub chain: Arc<Chain>,
     pub targets: Targets,
@@ -96,7 +122,8 @@ impl Clients {
             turns.tick().await;
             if let Some(node) = self.targets.at(turn) {
                 let target = epoch();
-                tokio::spawn(self.clone().ask(node, *key, Content::Attestation { source: target - 1, target }, 0));
+                let source = self.justification.source_for(target);
+                tokio::spawn(self.clone().ask(node, *key, Content::Attestation { source, target }, 0));
             }
         }
     }
@@ -112,12 +139,13 @@ impl Clients {
         for round in 0.. {
             rounds.tick().await;
             let due = if may_go_on { epoch() } else { signed };
+            let source = self.justification.source_for(due);
             let asked = self.targets.all().into_iter().map(|node| {
                 let content = match number % 4 {
                     0 | 2 => Content::Block { slot: due },
-                    1 => Content::Attestation { source: due - 1, target: due },
+                    1 => Content::Attestation { source, target: due },
                     // One surrounds the other.
-                    _ => Content::Attestation { source: due - 3 + node % 2, target: due - node % 2 },
+                    _ => Content::Attestation { source: source - 2 + node % 2, target: due - node % 2 },
                 };
                 // In a task of its own: an answer that comes late is evidence, too.
                 timeout(EPOCH, tokio::spawn(self.clone().ask(node, key, content, round * 256 + node)))

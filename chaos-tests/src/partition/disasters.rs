@@ -1,6 +1,7 @@
 //! Disasters: machines that are rolled back, and clusters that are lost or exist twice.
 
 use super::machine::{Machine, Switch};
+use super::quorum::MARGIN;
 use super::sandbox::run;
 use super::site::Site;
 use super::{Error, Kind, network};
@@ -142,6 +143,7 @@ impl Site {
         }
         self.resume(new).await?;
         self.voters = vec![[new].into()];
+        self.floor_until = self.now() + MARGIN;
         self.step("cluster resume");
         self.until_signing(&self.members()).await?;
         self.rebuilt();

@@ -64,6 +64,7 @@ impl Site {
                 // In 30 years all certificates have expired.
                 let jumps = [(HOUR, "+1 h"), (-HOUR, "-1 h"), (30 * YEAR, "+30 years")];
                 let (offset, name) = jumps[self.rng.index(4).min(2)];
+                self.jumped.insert(first);
                 self.impair(&[first], &format!("clock {name}"), |machine| machine.switch(Switch::ClockOffset, offset))?;
             }
             Kind::FullDisk => {
@@ -80,6 +81,8 @@ impl Site {
             Kind::Move => self.move_all(&order).await?,
             Kind::SecondCluster => self.second_cluster().await?,
             Kind::Wipe | Kind::PutBack | Kind::Revert => self.go_back(kind, &order).await?,
+            Kind::Rewind => self.rewind().await?,
+            Kind::Stall => self.stall().await?,
             Kind::InitAgain => self.init_again().await?,
             Kind::Restore => self.restore(first).await?,
         }

@@ -7,6 +7,7 @@
 mod clients;
 mod disasters;
 mod faults;
+mod gaps;
 mod machine;
 mod network;
 mod operator;
@@ -120,7 +121,13 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     let chain = Arc::new(clients::chain().ok_or_else(|| Error::Refused("the chain is not valid".to_owned()))?);
     let mut site = Site::new(options, dir).await?;
     let recorder = site.recorder.clone();
-    let clients = Clients { recorder: recorder.clone(), chain: chain.clone(), targets: site.targets.clone() }.start();
+    let clients = Clients {
+        recorder: recorder.clone(),
+        chain: chain.clone(),
+        targets: site.targets.clone(),
+        justification: site.justification.clone(),
+    }
+    .start();
     site.form().await?;
     site.repair().await?;
     let host_load = HostLoad::observe();
@@ -138,6 +145,7 @@ pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     let seen = watch.stop().await;
     let whole = Evidence::new(Vec::from_iter(site.members()), recorder.history(), seen.exports, seen.statuses, faults);
     let mut evidence = Evidence { not_healed, stalls, steps: site.steps, elections: seen.elections, ..whole };
+    gaps::correct_sources(&mut evidence.exports, &site.chain_stalls);
     let violations = judge_clusters(&mut evidence, &site.rebuilds);
     // A run that broke off through no fault of the cluster has a report only if it found a breach of safety.
     let has_findings = violations.iter().any(|violation| violation.invariant != l1::NAME);

@@ -2,7 +2,7 @@
 
 use super::Error;
 use super::machine::{Machine, spawn};
-use super::quorum::Nodes;
+use super::quorum::{MARGIN, Nodes};
 use super::site::{SIDECAR, STUCK, Site};
 use crate::cli::Cli;
 use crate::fleet;
@@ -66,6 +66,7 @@ impl Site {
             self.until("the keys are not imported", has_keys).await?;
         }
         self.voters = vec![numbers.iter().copied().collect()];
+        self.floor_until = self.now() + MARGIN;
         self.step(format!("cluster init of {numbers:?}"));
         self.until_signing(&self.members()).await
     }
@@ -165,6 +166,8 @@ impl Site {
         self.targets.set(&self.members_that(Machine::runs));
         self.until_signing(&self.members()).await?;
         self.start_sidecar().await?;
+        self.jumped.clear();
+        self.floor_until = Duration::ZERO;
         self.step("all is well");
         Ok(())
     }

@@ -68,6 +68,10 @@ pub enum Kind {
     PutBack,
     /// A machine is reverted with its memory (needs CRIU)
     Revert,
+    /// All disks return from snapshots of one moment
+    Rewind,
+    /// The chain stops justifying before or during a power cut
+    Stall,
     /// All disks are lost, and `cluster init` runs again
     InitAgain,
     /// The cluster is lost, and restored from a stale disk by an operator who makes mistakes

@@ -20,6 +20,15 @@ const RESTART: Duration = Duration::from_secs(3);
 /// Nodes for which nobody can vouch wait 30 s, and then raise a floor 12 s ahead of the clock.
 pub(super) const FLOOR: Duration = Duration::from_secs(47);
 
+/// A floor reaches 12 s ahead of the clock, and to the end of that epoch.
+pub(super) const MARGIN: Duration = Duration::from_secs(13);
+
+/// An outage of this length is a gap in the log.
+pub(super) const GAP: Duration = Duration::from_secs(12);
+
+/// After a gap the leader waits for absent voters, and is elected again.
+const BRANCH: Duration = Duration::from_secs(4);
+
 pub(super) type Nodes = BTreeSet<u64>;
 
 #[derive(Debug, Default)]
@@ -34,6 +43,10 @@ pub(super) struct Conditions {
     pub witnesses: Nodes,
     /// Whether a node runs whose clock or disk misbehaves.
     pub has_sick_node: bool,
+    /// Those whose clocks have jumped in this episode.
+    pub jumped: Nodes,
+    /// How long no quorum has had to sign.
+    pub outage: Duration,
 }
 
 impl Conditions {
@@ -55,6 +68,10 @@ impl Conditions {
                 return None;
             }
             silence_max += FLOOR;
+        } else if self.outage + silence_max > GAP
+            && self.connected(&(&(&self.healthy - &self.starting) - &self.jumped)).is_none()
+        {
+            silence_max += BRANCH + MARGIN;
         }
         // A node that is joining or leaving need not sign.
         let stays = |node: &u64| self.voters.iter().all(|voters| voters.contains(node));
@@ -111,6 +128,15 @@ mod tests {
         let voters = vec![[1, 2, 3].into(), [1, 2, 4].into()];
         assert!(Conditions { voters: voters.clone(), healthy: [1, 3].into(), ..three() }.quorum().is_none());
         assert!(Conditions { voters, healthy: [1, 3, 4].into(), ..three() }.quorum().is_some());
+    }
+
+    #[test]
+    fn a_long_outage_is_free_for_a_quorum_that_ran_throughout() {
+        let allowed = |starting: Nodes, jumped: Nodes| {
+            Conditions { starting, jumped, outage: GAP, ..three() }.quorum().unwrap().silence_max - SILENCE_MAX
+        };
+        assert_eq!(allowed([1].into(), [].into()), Duration::ZERO);
+        assert_eq!(allowed([1].into(), [2].into()), BRANCH + MARGIN);
     }
 
     #[test]

@@ -57,6 +57,13 @@ pub(super) struct Site {
     pub uninformed: BTreeMap<u64, Duration>,
     /// Nodes that the current fault has kept from answering.
     pub victims: Nodes,
+    /// Nodes whose clocks have jumped in this episode.
+    pub jumped: Nodes,
+    /// When the floor of an import or a resume ends.
+    pub floor_until: Duration,
+    pub justification: Arc<clients::Justification>,
+    /// Each stall of the chain, with its justified epoch.
+    pub chain_stalls: Vec<(Range<Duration>, u64)>,
     pub steps: Vec<Step>,
     /// From the loss of each cluster to the first signature of the next.
     pub rebuilds: Vec<Range<Duration>>,
@@ -101,6 +108,10 @@ impl Site {
             starting: BTreeMap::new(),
             uninformed: BTreeMap::new(),
             victims: Nodes::new(),
+            jumped: Nodes::new(),
+            floor_until: Duration::ZERO,
+            justification: Arc::default(),
+            chain_stalls: Vec::new(),
             steps: Vec::new(),
             rebuilds: Vec::new(),
             problems: Vec::new(),
@@ -183,7 +194,12 @@ impl Site {
         self.observe();
         let healthy =
             self.members_that(|machine| machine.is_healthy() && !self.uninformed.contains_key(&machine.number));
+        // The log of a cluster that was just formed or restored has no gap.
+        let is_new = self.floor_until > self.now();
+        let first_without_quorum = self.steps.iter().rev().take_while(|step| step.quorum.is_none() && !is_new).last();
         let conditions = Conditions {
+            jumped: self.jumped.clone(),
+            outage: first_without_quorum.map_or(Duration::ZERO, |step| self.now() - step.at),
             voters: self.voters.clone(),
             links: self.links.clone(),
             healthy: healthy.into_iter().collect(),
@@ -192,6 +208,9 @@ impl Site {
             has_sick_node: !self.members_that(|one| one.runs() && one.is_impaired).is_empty(),
         };
         let mut quorum = conditions.quorum();
+        if let Some(quorum) = &mut quorum {
+            quorum.silence_max += self.floor_until.saturating_sub(self.now());
+        }
         let mut targets = self.members_that(Machine::runs);
         if let Some((_, known)) = &self.sidecar {
             targets.push(SIDECAR);
