@@ -209,6 +209,17 @@ groups:
             replace it with an empty disk and a new id (docs/OPERATIONS.md#members). If most disks went back, see
             docs/OPERATIONS.md#restore.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdiskrefused
+      - alert: ConsignerFloorNeedsOperator
+        expr: max by (job, cluster_id) (consigner_floor_needs_operator * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A floor keeps validators of cluster {{ $labels.cluster_id }} from attesting"
+          description: >-
+            Attestations are refused only because their source is below a floor, or wrong clocks have put the floor into the
+            future. `consigner cluster status` says which. If your beacon nodes are synced and the chain is not justifying, run
+            `consigner cluster resume --justified-epoch EPOCH`. See docs/OPERATIONS.md#correct-a-floor.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerfloorneedsoperator
       - alert: ConsignerClockWrong
         # Against the clock of Prometheus, which stamps the scrape.
         expr: abs(consigner_clock_seconds - timestamp(consigner_clock_seconds)) > 2
@@ -217,8 +228,8 @@ groups:
         annotations:
           summary: "The clock of {{ $labels.instance }} is {{ $value | humanizeDuration }} off that of Prometheus"
           description: >-
-            The clocks of this node and of Prometheus are over 2 s apart. Slashing protection does not depend on time, but floors,
-            `future-slots`, tokens and certificates do: a wrong clock can refuse good duties. If all nodes fire, suspect the clock
+            The clocks of this node and of Prometheus are over 2 s apart. A node whose clock is over 4 s off those of its peers
+            stops taking part, and wrong clocks on most nodes refuse good duties. If all nodes fire, suspect the clock
             of Prometheus. `consigner doctor` compares the nodes' clocks. Mend the time synchronisation.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerclockwrong
       - alert: ConsignerLogLinesDropped

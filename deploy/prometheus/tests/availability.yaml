@@ -140,3 +140,18 @@ tests:
         expr: *firing
         exp_samples:
           - {labels: '{alertname="ConsignerNoNodeToSpare", cluster_id="b"}', value: 1}
+  - name: a floor blocks votes in one cluster
+    interval: 1m
+    input_series:
+      - {series: 'consigner_floor_needs_operator{instance="bad"}', values: 0 1x5}
+      - {series: 'consigner_floor_needs_operator{instance="good"}', values: 0x6}
+      - {series: 'consigner_cluster_info{instance="bad",cluster_id="a"}', values: 1x6}
+      - {series: 'consigner_cluster_info{instance="good",cluster_id="b"}', values: 1x6}
+    promql_expr_test:
+      - eval_time: 1m
+        expr: *firing
+        exp_samples: []
+      - eval_time: 4m
+        expr: *firing
+        exp_samples:
+          - {labels: '{alertname="ConsignerFloorNeedsOperator", cluster_id="a"}', value: 1}
