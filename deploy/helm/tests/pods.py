@@ -132,8 +132,9 @@ class Pods(unittest.TestCase):
         self.await_probe("readiness", [pod])
 
     def test_a_cluster_forms_signs_and_replaces_a_lost_volume(self):
-        # A long lease keeps the leader through the pauses of a busy machine.
-        values = {"config": {"raft": {"lease": "3s"}}}
+        # A long lease keeps the leader through the pauses of a busy machine. Under the ceiling, the first vote would
+        # have to wait minutes for the end of the new key's floor.
+        values = {"config": {"raft": {"lease": "3s"}, "cluster": {"clock-protection": False}}}
         rendered = Rendered(values)
         job = self.start_job(rendered)
         pods = [self.started(self.pod(rendered, ordinal)) for ordinal in (0, 1)]
