@@ -214,7 +214,8 @@ impl World {
     fn compare_pasts(&mut self, scenario: &Scenario, leader: usize, group: Group) {
         let are_forks_ranked = !scenario.old.contains(&OldRule::UnrankedForks);
         for (node, peer) in members(group).flat_map(|node| members(group).map(move |peer| (node, peer))) {
-            let (own, theirs) = (&self.nodes[node].log, &self.nodes[peer].committed);
+            let own = &self.nodes[node].log;
+            let theirs = &self.nodes[peer].committed;
             let has_forgotten = |entry: &Entry| entry.stored_by & (1 << node) != 0 && !own.entries.contains(entry);
             if theirs.entries.iter().any(has_forgotten)
                 && (!are_forks_ranked
@@ -244,7 +245,8 @@ impl World {
         let mut log = Log::clone(&self.nodes[leader].log);
         let voters = [ids(log.voters)];
         let reports = members(group).map(|id| {
-            let (wall_ms, node) = (self.wall_ms(id), &mut self.nodes[id]);
+            let wall_ms = self.wall_ms(id);
+            let node = &mut self.nodes[id];
             (id as u64, node.witness.report(wall_ms, self.true_ms - node.lost_ms))
         });
         let quiet_since_ms = Some(quiet_since(&voters, &reports.collect(), now_ms)?);
@@ -308,7 +310,8 @@ impl World {
 
     /// Clients share the leader's clock, right or wrong. Returns whether the vote was signed.
     fn sign(&mut self, log: &mut Log, now_ms: u64) -> bool {
-        let (slot, epoch) = (clock().slot_at(now_ms), clock().epoch_at(now_ms));
+        let slot = clock().slot_at(now_ms);
+        let epoch = clock().epoch_at(now_ms);
         // Without a ceiling, clients have to be trusted not to run ahead.
         let ahead = if log.timeline.rules().is_some() { 3 } else { 1 };
 
@@ -348,7 +351,8 @@ impl World {
             Fault::RestoreOneDisk if group.count_ones() > 1 => return None,
             Fault::RestoreDisks | Fault::RestoreOneDisk | Fault::RevertMemory => {
                 for node in members(group) {
-                    let (current, past) = (&self.nodes[node].log, &self.snapshot.1[node].log);
+                    let current = &self.nodes[node].log;
+                    let past = &self.snapshot.1[node].log;
                     let mut lost = current.entries.iter().filter(|entry| !past.entries.contains(entry));
                     let first = lost.find(|entry| entry.stored_by & (1 << node) != 0);
                     let has_voted = self.nodes[node].vote != self.snapshot.1[node].vote;
@@ -395,7 +399,8 @@ impl World {
     }
 
     fn restart(&mut self, id: usize) {
-        let (wall_ms, node) = (self.wall_ms(id), &mut self.nodes[id]);
+        let wall_ms = self.wall_ms(id);
+        let node = &mut self.nodes[id];
         node.witness = Witness::new(wall_ms, self.true_ms - node.lost_ms);
         (node.is_admitted, node.complete_at_ms) = (false, None);
     }
