@@ -37,7 +37,7 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use consigner_node::config::web3signer::{self, CommandLine};
 use exit::blocking;
 use std::ffi::OsString;
-use std::process::ExitCode;
+use std::io::Write as _;
 
 /// A replicated remote signer for Ethereum validators.
 #[derive(Debug, Parser)]
@@ -133,9 +133,8 @@ impl Cli {
     }
 }
 
-/// Runs the command line, and returns the exit code.
-#[must_use]
-pub fn main() -> ExitCode {
+/// Runs the command line, and ends the process with its exit code.
+pub fn main() -> ! {
     let _last_lines = FinishLog;
     let cli = Cli::read(std::env::args_os().collect()).unwrap_or_else(|error| error.exit());
     let result = match cli.command {
@@ -157,10 +156,13 @@ pub fn main() -> ExitCode {
         Command::Completions(args) => Ok(manual::completions(&args, Cli::command())),
         Command::Man(args) => manual::man(&args, Cli::command()),
     };
-    ExitCode::from(result.unwrap_or_else(|error| error.report()) as u8)
+    let exit = result.unwrap_or_else(|error| error.report());
+
+    let _closed_by_the_reader = std::io::stdout().flush();
+    consigner_node::serve::exit_process(exit as u8)
 }
 
-/// Flushes the log on drop, so also after a panic.
+/// Flushes the log after a panic.
 struct FinishLog;
 
 impl Drop for FinishLog {

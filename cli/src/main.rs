@@ -2,7 +2,6 @@
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::path::Path;
-use std::process::ExitCode;
 
 /// The system allocator takes a tenth of the CPU time of a signature.
 #[global_allocator]
@@ -11,7 +10,7 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 /// `OPEN_MAX` of macOS, where the hard limit is infinite but an infinite soft limit may be refused.
 const MACOS_OPEN_MAX: u64 = 10_240;
 
-fn main() -> ExitCode {
+fn main() {
     raise_open_file_limit();
 
     // Tests of upgrades need a binary with newer rules, and a second build would take minutes.

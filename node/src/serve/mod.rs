@@ -59,7 +59,7 @@ use tokio_util::sync::CancellationToken;
 use traces::Traces;
 
 pub use parts::OnFatal;
-pub use stop::{until_stopped, watch_start};
+pub use stop::{exit_process, until_stopped, watch_start};
 
 /// The time for everything after the requests in flight: a last leader transfer, Raft, storage.
 const CLUSTER_STOP: Duration = Duration::from_millis(2_500);

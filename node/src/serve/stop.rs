@@ -94,9 +94,17 @@ struct Exit;
 
 impl Drop for Exit {
     fn drop(&mut self) {
-        super::logging::finish();
-        std::process::exit(1);
+        exit_process(1);
     }
+}
+
+/// Flushes the log, and ends the process without running the destructors of C libraries.
+///
+/// AWS-LC's destructor frees its random generator. A thread that then begins its first TLS handshake aborts the process,
+/// and the supervisor sees SIGABRT instead of the exit code.
+pub fn exit_process(code: u8) -> ! {
+    super::logging::finish();
+    signal_hook::low_level::exit(code.into())
 }
 
 /// Ends when standard input does; never, if it is not to be watched.
@@ -116,4 +124,33 @@ async fn stdin_end(watch: bool) {
         return std::future::pending().await;
     }
     let _ended = end.await;
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use consigner_testkit::process::{is_child, output, this_test};
+    use std::thread;
+
+    fn draw_in_new_threads(count: usize) {
+        for _ in 0..count {
+            thread::spawn(|| aws_lc_rs::rand::fill(&mut [0; 32]).unwrap()).join().unwrap();
+        }
+    }
+
+    #[test]
+    fn a_fatal_error_exits_with_1_while_other_threads_start_to_use_tls() {
+        if is_child() {
+            for _ in 0..8 {
+                thread::spawn(|| draw_in_new_threads(10_000));
+            }
+            draw_in_new_threads(10);
+            return exit_on_fatal()("the disk failed");
+        }
+
+        for _ in 0..20 {
+            let status = output(&mut this_test()).status;
+            assert_eq!(status.code(), Some(1), "{status}");
+        }
+    }
 }
