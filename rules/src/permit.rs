@@ -45,10 +45,11 @@ impl SignPermit {
         history: &mut History,
     ) -> Result<Self, Violation> {
         let signing_root = signable.signing_root();
-        match signable.object.duty().map(|duty| history.judge(&duty, &signing_root, None)) {
-            Some(Ruling::Refused(violation)) => Err(violation),
-            Some(_) | None => Ok(Self::new(public_key, signing_root, false)),
+        if let Some(duty) = signable.object.duty() {
+            history.judge(&duty, &signing_root, None)?;
         }
+
+        Ok(Self::new(public_key, signing_root, false))
     }
 
     const fn new(public_key: PublicKey, signing_root: Root, is_agreed: bool) -> Self {

@@ -104,7 +104,7 @@ fn explore(moves: &Moves, depth: usize) -> Tally {
 /// Judges the message, compares with the oracle, and returns the next position if it changed.
 fn try_signing(position: &Position, message: &Message, tally: &mut Tally) -> Option<Position> {
     let mut after = position.clone();
-    let ruling = after.rule.judge(&message.duty(), &message.root().unwrap(), None);
+    let ruling = Ruling::from(after.rule.judge(&message.duty(), &message.root().unwrap(), None));
     let demand = position.oracle.demand(message);
     let agrees = match (&ruling, demand) {
         (Ruling::Refused(_), Demand::Refuse | Demand::NotFresh | Demand::Either)
@@ -126,7 +126,7 @@ fn try_signing(position: &Position, message: &Message, tally: &mut Tally) -> Opt
             tally.fresh += 1;
             after.oracle.signed.push(*message);
             // A repeat of what was just signed must succeed at once.
-            let again = after.rule.judge(&message.duty(), &message.root().unwrap(), None);
+            let again = Ruling::from(after.rule.judge(&message.duty(), &message.root().unwrap(), None));
             assert_eq!(again, Ruling::Repeat, "{message:?}");
             Some(after)
         }

@@ -422,7 +422,8 @@ fn the_record_of_version_4_is_pinned() {
 
 #[test]
 fn the_commands_changes_and_timeline_of_version_5_are_pinned() {
-    let (marks, marks_bytes) = (Floor { slot: 3, source: 1, target: 2 }, fields(&["03", "01", "02"]));
+    let marks = Floor { slot: 3, source: 1, target: 2 };
+    let marks_bytes = fields(&["03", "01", "02"]);
     let rules = Some(TimeRules { clock: SlotClock::new(0, 100, 4).unwrap(), pauses: true });
     let rules_bytes = fields(&[&fields(&["00", "64", "04"]), "c3"]);
     let note = Command::NoteTime(TimeNote { rules, quiet_since_ms: Some(5) });

@@ -412,8 +412,8 @@ proptest! {
             }
             let (mut first, mut second) = (here, there);
             let exit = matches!(duty, AgreedDuty::VoluntaryExit { .. });
-            let refused_here = matches!(first.judge(&duty, &root, None), Ruling::Refused(_) | Ruling::Repeat);
-            let ruling = second.judge(&duty, &root, None);
+            let refused_here = matches!(Ruling::from(first.judge(&duty, &root, None)), Ruling::Refused(_) | Ruling::Repeat);
+            let ruling = Ruling::from(second.judge(&duty, &root, None));
             prop_assert!(exit || !refused_here || matches!(ruling, Ruling::Refused(_)), "{:?} {:?}", duty, ruling);
         }
     }
@@ -434,7 +434,7 @@ proptest! {
 
         for (duty, root) in requests {
             let mut imported = history;
-            prop_assert_ne!(imported.judge(&duty, &root, None), Ruling::Repeat);
+            prop_assert_ne!(Ruling::from(imported.judge(&duty, &root, None)), Ruling::Repeat);
         }
     }
 

@@ -1,6 +1,6 @@
 //! Attestations: no double vote, no surround, judged by the greatest source and target epochs.
 
-use super::{HighWatermark, ImportedAttestation, Ruling, Violation};
+use super::{Allowed, HighWatermark, ImportedAttestation, Violation};
 use crate::primitives::{Epoch, Root};
 use serde::{Deserialize, Serialize};
 
@@ -31,19 +31,14 @@ pub(super) fn judge(
     target: Epoch,
     root: &Root,
     limit: Option<&HighWatermark>,
-) -> Ruling {
-    match check(mark.as_ref(), source, target, root, limit) {
-        Ok(Ruling::Safe) => {
-            *mark = Some(AttestationMark {
-                max_source: source,
-                max_target: target,
-                newest: Some(NewestAttestation { source, root: *root }),
-            });
-            Ruling::Safe
-        }
-        Ok(other) => other,
-        Err(violation) => Ruling::Refused(violation),
+) -> Result<Allowed, Violation> {
+    let allowed = check(mark.as_ref(), source, target, root, limit)?;
+
+    if allowed == Allowed::New {
+        let newest = Some(NewestAttestation { source, root: *root });
+        *mark = Some(AttestationMark { max_source: source, max_target: target, newest });
     }
+    Ok(allowed)
 }
 
 fn check(
@@ -52,14 +47,14 @@ fn check(
     target: Epoch,
     root: &Root,
     limit: Option<&HighWatermark>,
-) -> Result<Ruling, Violation> {
+) -> Result<Allowed, Violation> {
     if source > target {
         return Err(Violation::SourceAfterTarget { source_epoch: source, target_epoch: target });
     }
     if let Some(limit) = limit.filter(|limit| source >= limit.epoch || target >= limit.epoch) {
         return Err(Violation::HighWatermarkEpoch { source_epoch: source, target_epoch: target, limit: limit.epoch });
     }
-    let Some(stored) = mark else { return Ok(Ruling::Safe) };
+    let Some(stored) = mark else { return Ok(Allowed::New) };
     //= EIP-3076 condition 4
     // "Refuse to sign any attestation with source epoch less than the minimum source epoch"; the minimal strategy
     // keeps the maximum, which also excludes surrounding a signed vote.
@@ -67,7 +62,7 @@ fn check(
         return Err(Violation::SourceBelow { asked: source, target_epoch: target, stored: stored.max_source });
     }
     if target > stored.max_target {
-        return Ok(Ruling::Safe);
+        return Ok(Allowed::New);
     }
     //= EIP-3076 condition 5
     // "Refuse to sign any attestation with target epoch less than or equal to the minimum target epoch"; below the
@@ -78,7 +73,7 @@ fn check(
     //= EIP-3076 condition 3
     // "Refuse to sign any attestation that is slashable with respect to the attestations"; identical is not.
     if stored.newest == Some(NewestAttestation { source, root: *root }) {
-        return Ok(Ruling::Repeat);
+        return Ok(Allowed::Repeat);
     }
     Err(Violation::DoubleVote { source_epoch: source, target_epoch: target, stored_source: stored.max_source })
 }

@@ -1,6 +1,6 @@
 //! Blocks: at most one root per slot, and never below the newest slot.
 
-use super::{HighWatermark, ImportedBlock, Ruling, Violation};
+use super::{Allowed, HighWatermark, ImportedBlock, Violation};
 use crate::primitives::{Root, Slot};
 use serde::{Deserialize, Serialize};
 
@@ -14,30 +14,35 @@ pub struct BlockMark {
 }
 
 /// Judges a block and records it if it is safe.
-pub(super) fn judge(mark: &mut Option<BlockMark>, slot: Slot, root: &Root, limit: Option<&HighWatermark>) -> Ruling {
+pub(super) fn judge(
+    mark: &mut Option<BlockMark>,
+    slot: Slot,
+    root: &Root,
+    limit: Option<&HighWatermark>,
+) -> Result<Allowed, Violation> {
     if let Some(limit) = limit.filter(|limit| slot >= limit.slot) {
-        return Ruling::Refused(Violation::HighWatermarkSlot { asked: slot, limit: limit.slot });
+        return Err(Violation::HighWatermarkSlot { asked: slot, limit: limit.slot });
     }
     if let Some(stored) = mark {
         //= EIP-3076 condition 2
         // "Refuse to sign any block with slot <= min(b.slot for b in data.signed_blocks ...)"; the minimal strategy
         // keeps only the maximum.
         if slot < stored.max_slot {
-            return Ruling::Refused(Violation::BlockBelow { asked: slot, stored: stored.max_slot });
+            return Err(Violation::BlockBelow { asked: slot, stored: stored.max_slot });
         }
         //= EIP-3076 condition 1
         // "Refuse to sign any block that is slashable with respect to the blocks contained in the interchange";
         // the same root again is the same message.
         if slot == stored.max_slot {
             return if stored.signed_root == Some(*root) {
-                Ruling::Repeat
+                Ok(Allowed::Repeat)
             } else {
-                Ruling::Refused(Violation::DoubleBlock { slot })
+                Err(Violation::DoubleBlock { slot })
             };
         }
     }
     *mark = Some(BlockMark { max_slot: slot, signed_root: Some(*root) });
-    Ruling::Safe
+    Ok(Allowed::New)
 }
 
 /// Merges by maximum. An imported block at or above the newest slot makes the newest unrepeatable, unless it has the

@@ -60,6 +60,25 @@ pub enum Ruling {
     AwaitingFloor,
 }
 
+/// Why a history allows a message.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Allowed {
+    /// It conflicts with no record.
+    New,
+    /// It equals the newest record.
+    Repeat,
+}
+
+impl From<Result<Allowed, Violation>> for Ruling {
+    fn from(result: Result<Allowed, Violation>) -> Self {
+        match result {
+            Ok(Allowed::New) => Self::Safe,
+            Ok(Allowed::Repeat) => Self::Repeat,
+            Err(violation) => Self::Refused(violation),
+        }
+    }
+}
+
 /// Why a message is, or might be, slashable. Carries the stored and the requested values.
 ///
 /// The archive stores these messages and verifies them, so a released one must not change.
@@ -188,13 +207,18 @@ pub struct History {
 
 impl History {
     /// Judges a message and records it if it is safe, in one atomic step.
-    pub fn judge(&mut self, duty: &AgreedDuty, signing_root: &Root, limit: Option<&HighWatermark>) -> Ruling {
+    pub fn judge(
+        &mut self,
+        duty: &AgreedDuty,
+        signing_root: &Root,
+        limit: Option<&HighWatermark>,
+    ) -> Result<Allowed, Violation> {
         match *duty {
             AgreedDuty::Block { slot } => block::judge(&mut self.block, slot, signing_root, limit),
             AgreedDuty::Attestation { source_epoch, target_epoch } => {
                 attestation::judge(&mut self.attestation, source_epoch, target_epoch, signing_root, limit)
             }
-            AgreedDuty::VoluntaryExit { .. } => Ruling::Safe,
+            AgreedDuty::VoluntaryExit { .. } => Ok(Allowed::New),
         }
     }
 

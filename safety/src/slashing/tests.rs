@@ -20,7 +20,7 @@ fn vote(source_epoch: Epoch, target_epoch: Epoch) -> AgreedDuty {
 fn signed(messages: &[(AgreedDuty, Root)]) -> History {
     let mut history = History::default();
     for (duty, root) in messages {
-        assert_eq!(history.judge(duty, root, None), Ruling::Safe, "{duty:?}");
+        assert_eq!(history.judge(duty, root, None), Ok(Allowed::New), "{duty:?}");
     }
     history
 }
@@ -39,10 +39,10 @@ fn import_votes(
     HistoryImport { public_key: PublicKey([1; 48]), block: None, attestation }
 }
 
-fn judge(history: &History, duty: AgreedDuty, root: Root) -> Ruling {
+fn judge(history: &History, duty: AgreedDuty, root: Root) -> Result<Allowed, Violation> {
     let mut after = *history;
     let ruling = after.judge(&duty, &root, None);
-    assert_eq!(ruling == Ruling::Safe && !matches!(duty, AgreedDuty::VoluntaryExit { .. }), after != *history);
+    assert_eq!(ruling == Ok(Allowed::New) && !matches!(duty, AgreedDuty::VoluntaryExit { .. }), after != *history);
     ruling
 }
 
@@ -53,20 +53,20 @@ fn blocks() {
     let genesis = signed(&[(block(0), A)]);
     let last = signed(&[(block(u64::MAX), A)]);
     let cases = [
-        (empty, 0, A, Ruling::Safe),
-        (empty, u64::MAX, A, Ruling::Safe),
-        (one, 4, A, Ruling::Refused(Violation::BlockBelow { asked: 4, stored: 5 })),
-        (one, 0, A, Ruling::Refused(Violation::BlockBelow { asked: 0, stored: 5 })),
-        (one, 5, A, Ruling::Repeat),
-        (one, 5, B, Ruling::Refused(Violation::DoubleBlock { slot: 5 })),
-        (one, 6, A, Ruling::Safe),
-        (one, 6, B, Ruling::Safe),
-        (genesis, 0, A, Ruling::Repeat),
-        (genesis, 0, B, Ruling::Refused(Violation::DoubleBlock { slot: 0 })),
-        (genesis, 1, A, Ruling::Safe),
-        (last, u64::MAX, A, Ruling::Repeat),
-        (last, u64::MAX, B, Ruling::Refused(Violation::DoubleBlock { slot: u64::MAX })),
-        (last, u64::MAX - 1, A, Ruling::Refused(Violation::BlockBelow { asked: u64::MAX - 1, stored: u64::MAX })),
+        (empty, 0, A, Ok(Allowed::New)),
+        (empty, u64::MAX, A, Ok(Allowed::New)),
+        (one, 4, A, Err(Violation::BlockBelow { asked: 4, stored: 5 })),
+        (one, 0, A, Err(Violation::BlockBelow { asked: 0, stored: 5 })),
+        (one, 5, A, Ok(Allowed::Repeat)),
+        (one, 5, B, Err(Violation::DoubleBlock { slot: 5 })),
+        (one, 6, A, Ok(Allowed::New)),
+        (one, 6, B, Ok(Allowed::New)),
+        (genesis, 0, A, Ok(Allowed::Repeat)),
+        (genesis, 0, B, Err(Violation::DoubleBlock { slot: 0 })),
+        (genesis, 1, A, Ok(Allowed::New)),
+        (last, u64::MAX, A, Ok(Allowed::Repeat)),
+        (last, u64::MAX, B, Err(Violation::DoubleBlock { slot: u64::MAX })),
+        (last, u64::MAX - 1, A, Err(Violation::BlockBelow { asked: u64::MAX - 1, stored: u64::MAX })),
     ];
     for (history, slot, root, expected) in cases {
         assert_eq!(judge(&history, block(slot), root), expected, "slot {slot} after {history:?}");
@@ -76,8 +76,8 @@ fn blocks() {
 #[test]
 fn a_newer_block_ends_the_repeat_of_the_older() {
     let history = signed(&[(block(5), A), (block(6), B)]);
-    assert_eq!(judge(&history, block(5), A), Ruling::Refused(Violation::BlockBelow { asked: 5, stored: 6 }));
-    assert_eq!(judge(&history, block(6), B), Ruling::Repeat);
+    assert_eq!(judge(&history, block(5), A), Err(Violation::BlockBelow { asked: 5, stored: 6 }));
+    assert_eq!(judge(&history, block(6), B), Ok(Allowed::Repeat));
 }
 
 #[test]
@@ -89,28 +89,28 @@ fn attestations() {
     let target_below = |source_epoch, asked| Violation::TargetBelow { asked, source_epoch, stored: 5 };
     let reversed = |source_epoch, target_epoch| Violation::SourceAfterTarget { source_epoch, target_epoch };
     let cases = [
-        (empty, (0, 0), A, Ruling::Safe),
-        (empty, (0, 1), A, Ruling::Safe),
-        (empty, (u64::MAX, u64::MAX), A, Ruling::Safe),
-        (empty, (1, 0), A, Ruling::Refused(reversed(1, 0))),
-        (one, (7, 6), A, Ruling::Refused(reversed(7, 6))),
+        (empty, (0, 0), A, Ok(Allowed::New)),
+        (empty, (0, 1), A, Ok(Allowed::New)),
+        (empty, (u64::MAX, u64::MAX), A, Ok(Allowed::New)),
+        (empty, (1, 0), A, Err(reversed(1, 0))),
+        (one, (7, 6), A, Err(reversed(7, 6))),
         // Source at, below and above the greatest.
-        (one, (2, 6), A, Ruling::Refused(source_below(2, 6))),
-        (one, (3, 6), A, Ruling::Safe),
-        (one, (4, 6), A, Ruling::Safe),
-        (one, (6, 6), A, Ruling::Safe),
+        (one, (2, 6), A, Err(source_below(2, 6))),
+        (one, (3, 6), A, Ok(Allowed::New)),
+        (one, (4, 6), A, Ok(Allowed::New)),
+        (one, (6, 6), A, Ok(Allowed::New)),
         // Target at, below and above the greatest.
-        (one, (3, 4), A, Ruling::Refused(target_below(3, 4))),
-        (one, (4, 4), A, Ruling::Refused(target_below(4, 4))),
-        (one, (3, 5), A, Ruling::Repeat),
-        (one, (3, 5), B, Ruling::Refused(double(3))),
-        (one, (4, 5), A, Ruling::Refused(double(4))),
-        (one, (5, 5), B, Ruling::Refused(double(5))),
+        (one, (3, 4), A, Err(target_below(3, 4))),
+        (one, (4, 4), A, Err(target_below(4, 4))),
+        (one, (3, 5), A, Ok(Allowed::Repeat)),
+        (one, (3, 5), B, Err(double(3))),
+        (one, (4, 5), A, Err(double(4))),
+        (one, (5, 5), B, Err(double(5))),
         // Both below; surrounding; surrounded.
-        (one, (2, 5), A, Ruling::Refused(source_below(2, 5))),
-        (one, (2, 4), A, Ruling::Refused(source_below(2, 4))),
-        (one, (0, u64::MAX), A, Ruling::Refused(source_below(0, u64::MAX))),
-        (one, (u64::MAX, u64::MAX), A, Ruling::Safe),
+        (one, (2, 5), A, Err(source_below(2, 5))),
+        (one, (2, 4), A, Err(source_below(2, 4))),
+        (one, (0, u64::MAX), A, Err(source_below(0, u64::MAX))),
+        (one, (u64::MAX, u64::MAX), A, Ok(Allowed::New)),
     ];
     for (history, (source, target), root, expected) in cases {
         assert_eq!(judge(&history, vote(source, target), root), expected, "{source}->{target} after {history:?}");
@@ -120,10 +120,10 @@ fn attestations() {
 #[test]
 fn the_genesis_vote_repeats_and_is_not_doubled() {
     let history = signed(&[(vote(0, 0), A)]);
-    assert_eq!(judge(&history, vote(0, 0), A), Ruling::Repeat);
+    assert_eq!(judge(&history, vote(0, 0), A), Ok(Allowed::Repeat));
     let double = Violation::DoubleVote { source_epoch: 0, target_epoch: 0, stored_source: 0 };
-    assert_eq!(judge(&history, vote(0, 0), B), Ruling::Refused(double));
-    assert_eq!(judge(&history, vote(0, 1), A), Ruling::Safe);
+    assert_eq!(judge(&history, vote(0, 0), B), Err(double));
+    assert_eq!(judge(&history, vote(0, 1), A), Ok(Allowed::New));
 }
 
 #[test]
@@ -137,7 +137,7 @@ fn a_refused_message_names_what_is_stored_and_what_was_asked_but_no_root() {
         (vote(4, 5), vec!["asked 4->5", "stored 3->5"]),
         (vote(6, 5), vec!["source epoch 6", "target epoch 5"]),
     ] {
-        let Ruling::Refused(violation) = history.judge(&duty, &B, None) else { panic!("{duty:?}") };
+        let Err(violation) = history.judge(&duty, &B, None) else { panic!("{duty:?}") };
         let text = violation.to_string();
         assert!(text.starts_with("slashing protection: "), "{text}");
         assert!(parts.iter().all(|part| text.contains(part)), "{text}");
@@ -148,9 +148,9 @@ fn a_refused_message_names_what_is_stored_and_what_was_asked_but_no_root() {
 #[test]
 fn blocks_and_attestations_do_not_concern_each_other() {
     let history = signed(&[(block(100), A)]);
-    assert_eq!(judge(&history, vote(0, 0), A), Ruling::Safe);
+    assert_eq!(judge(&history, vote(0, 0), A), Ok(Allowed::New));
     let history = signed(&[(vote(100, 200), A)]);
-    assert_eq!(judge(&history, block(0), A), Ruling::Safe);
+    assert_eq!(judge(&history, block(0), A), Ok(Allowed::New));
 }
 
 #[test]
@@ -160,7 +160,7 @@ fn exits_are_always_safe_and_leave_no_mark() {
     let limit = HighWatermark { epoch: 0, slot: 0 };
     for epoch in [0, 5, u64::MAX, 0] {
         let exit = AgreedDuty::VoluntaryExit { epoch, validator_index: 1 };
-        assert_eq!(history.judge(&exit, &A, Some(&limit)), Ruling::Safe);
+        assert_eq!(history.judge(&exit, &A, Some(&limit)), Ok(Allowed::New));
     }
     assert_eq!(history, before);
 }
@@ -168,16 +168,15 @@ fn exits_are_always_safe_and_leave_no_mark() {
 #[test]
 fn the_high_watermark_stops_everything_at_or_above_it_and_records_nothing() {
     let limit = HighWatermark { epoch: 10, slot: 20 };
-    let epoch = |source_epoch, target_epoch| {
-        Ruling::Refused(Violation::HighWatermarkEpoch { source_epoch, target_epoch, limit: 10 })
-    };
-    let slot = |asked| Ruling::Refused(Violation::HighWatermarkSlot { asked, limit: 20 });
+    let epoch =
+        |source_epoch, target_epoch| Err(Violation::HighWatermarkEpoch { source_epoch, target_epoch, limit: 10 });
+    let slot = |asked| Err(Violation::HighWatermarkSlot { asked, limit: 20 });
     let cases = [
-        (block(19), Ruling::Safe),
+        (block(19), Ok(Allowed::New)),
         (block(20), slot(20)),
         (block(21), slot(21)),
-        (vote(9, 9), Ruling::Safe),
-        (vote(8, 9), Ruling::Safe),
+        (vote(9, 9), Ok(Allowed::New)),
+        (vote(8, 9), Ok(Allowed::New)),
         (vote(9, 10), epoch(9, 10)),
         (vote(9, 11), epoch(9, 11)),
         (vote(10, 10), epoch(10, 10)),
@@ -186,7 +185,7 @@ fn the_high_watermark_stops_everything_at_or_above_it_and_records_nothing() {
     for (duty, expected) in cases {
         let mut history = History::default();
         assert_eq!(history.judge(&duty, &A, Some(&limit)), expected, "{duty:?}");
-        assert_eq!(history == History::default(), expected != Ruling::Safe);
+        assert_eq!(history == History::default(), expected != Ok(Allowed::New));
     }
 }
 
@@ -194,9 +193,9 @@ fn the_high_watermark_stops_everything_at_or_above_it_and_records_nothing() {
 fn the_high_watermark_stops_a_repeat_too() {
     let limit = HighWatermark { epoch: 5, slot: 5 };
     let mut history = signed(&[(block(5), A), (vote(3, 5), A)]);
-    assert!(matches!(history.judge(&block(5), &A, Some(&limit)), Ruling::Refused(Violation::HighWatermarkSlot { .. })));
+    assert!(matches!(history.judge(&block(5), &A, Some(&limit)), Err(Violation::HighWatermarkSlot { .. })));
     let ruling = history.judge(&vote(3, 5), &A, Some(&limit));
-    assert!(matches!(ruling, Ruling::Refused(Violation::HighWatermarkEpoch { .. })));
+    assert!(matches!(ruling, Err(Violation::HighWatermarkEpoch { .. })));
 }
 
 #[test]
@@ -205,10 +204,10 @@ fn an_imported_block_is_never_repeatable_by_itself() {
         let mut history = History::default();
         assert!(history.merge(&import_block(5, named)));
         for root in [A, B] {
-            let double = Ruling::Refused(Violation::DoubleBlock { slot: 5 });
+            let double = Err(Violation::DoubleBlock { slot: 5 });
             assert_eq!(judge(&history, block(5), root), double, "{named:?}");
         }
-        assert_eq!(judge(&history, block(6), A), Ruling::Safe);
+        assert_eq!(judge(&history, block(6), A), Ok(Allowed::New));
         assert!(!history.merge(&import_block(5, named)), "the same import again changes nothing");
     }
 }
@@ -229,9 +228,9 @@ fn an_imported_block_over_a_signed_one() {
         let mut history = signed(&[(block(5), A)]);
         assert_eq!(history.merge(&import_block(slot, root)), raised, "{slot} {root:?}");
         assert_eq!(history.block.unwrap().max_slot, newest);
-        assert_eq!(judge(&history, block(5), A) == Ruling::Repeat, repeats, "{slot} {root:?}");
-        assert_ne!(judge(&history, block(5), B), Ruling::Repeat);
-        assert_eq!(judge(&history, block(newest + 1), B), Ruling::Safe);
+        assert_eq!(judge(&history, block(5), A) == Ok(Allowed::Repeat), repeats, "{slot} {root:?}");
+        assert_ne!(judge(&history, block(5), B), Ok(Allowed::Repeat));
+        assert_eq!(judge(&history, block(newest + 1), B), Ok(Allowed::New));
     }
 }
 
@@ -240,11 +239,11 @@ fn what_one_import_made_unrepeatable_no_later_import_makes_repeatable() {
     let mut history = signed(&[(block(5), A), (vote(3, 5), A)]);
     history.merge(&import_block(5, Some(B)));
     history.merge(&import_block(5, Some(A)));
-    assert_eq!(judge(&history, block(5), A), Ruling::Refused(Violation::DoubleBlock { slot: 5 }));
+    assert_eq!(judge(&history, block(5), A), Err(Violation::DoubleBlock { slot: 5 }));
     history.merge(&import_votes(3, 5, Some((3, B))));
     history.merge(&import_votes(3, 5, Some((3, A))));
     let double = Violation::DoubleVote { source_epoch: 3, target_epoch: 5, stored_source: 3 };
-    assert_eq!(judge(&history, vote(3, 5), A), Ruling::Refused(double));
+    assert_eq!(judge(&history, vote(3, 5), A), Err(double));
 }
 
 #[test]
@@ -254,9 +253,9 @@ fn imported_attestations_are_never_repeatable_by_themselves() {
         assert!(history.merge(&import_votes(3, 5, named)));
         for root in [A, B] {
             let double = Violation::DoubleVote { source_epoch: 3, target_epoch: 5, stored_source: 3 };
-            assert_eq!(judge(&history, vote(3, 5), root), Ruling::Refused(double), "{named:?}");
+            assert_eq!(judge(&history, vote(3, 5), root), Err(double), "{named:?}");
         }
-        assert_eq!(judge(&history, vote(3, 6), A), Ruling::Safe);
+        assert_eq!(judge(&history, vote(3, 6), A), Ok(Allowed::New));
     }
 }
 
@@ -282,9 +281,9 @@ fn imported_attestations_over_a_signed_one() {
         assert_eq!(history.merge(&import_votes(source, target, newest)), raised, "{source}->{target} {newest:?}");
         let mark = history.attestation.unwrap();
         assert_eq!((mark.max_source, mark.max_target), (max_source, max_target), "{source}->{target} {newest:?}");
-        assert_eq!(judge(&history, vote(3, 5), A) == Ruling::Repeat, repeats, "{source}->{target} {newest:?}");
+        assert_eq!(judge(&history, vote(3, 5), A) == Ok(Allowed::Repeat), repeats, "{source}->{target} {newest:?}");
         let next = max_source.max(max_target + 1);
-        assert_eq!(judge(&history, vote(max_source, next), B), Ruling::Safe);
+        assert_eq!(judge(&history, vote(max_source, next), B), Ok(Allowed::New));
     }
 }
 
@@ -299,8 +298,8 @@ fn an_empty_import_changes_nothing() {
 #[test]
 fn an_import_covers_a_history_only_if_it_reaches_every_signed_number() {
     let mut history = History::default();
-    history.judge(&block(5), &A, None);
-    history.judge(&vote(2, 3), &A, None);
+    history.judge(&block(5), &A, None).unwrap();
+    history.judge(&vote(2, 3), &A, None).unwrap();
 
     for (slot, source, target, covers) in [(5, 2, 3, true), (4, 2, 3, false), (5, 1, 3, false), (5, 2, 2, false)] {
         let import = Floor { slot, source, target }.as_import(PublicKey([1; 48]));

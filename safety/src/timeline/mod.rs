@@ -129,16 +129,12 @@ impl Timeline {
 
         // A conflict with a real record tells the operator more than a floor does.
         let mut recorded = *history;
-        let ruling = recorded.judge(duty, signing_root, limit);
-        if let Ruling::Refused(_) = ruling {
-            return ruling;
-        }
-        if let Err(violation) = self.check_bounds(now_ms, key_floor, duty) {
-            return Ruling::Refused(violation);
-        }
-
-        *history = recorded;
-        ruling
+        let result = recorded.judge(duty, signing_root, limit).and_then(|allowed| {
+            self.check_bounds(now_ms, key_floor, duty)?;
+            *history = recorded;
+            Ok(allowed)
+        });
+        result.into()
     }
 
     fn check_bounds(

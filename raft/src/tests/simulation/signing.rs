@@ -113,7 +113,7 @@ impl Node {
         let Command::Sign(SignIntent { request_id, public_key, duty, signing_root, .. }) = *command else {
             panic!("nobody proposes {command:?}")
         };
-        let ruling = self.disk.history.judge(&duty, &signing_root, None);
+        let ruling = self.disk.history.judge(&duty, &signing_root, None).into();
         Outcome::Judged(Verdict { request_id, public_key, duty, signing_root, ruling })
     }
 
