@@ -1,7 +1,8 @@
 //! Proof that a silence in the log hides no record.
 //!
 //! Every record is stored by a quorum, and any two quorums share a node. So if a quorum has been running since the
-//! newest entry and has stored nothing later, nothing later was committed.
+//! newest entry and has stored nothing later, nothing later was committed. And if all voters have been running since then,
+//! none was rolled back, so Raft has lost nothing, whatever entries failed elections have left behind.
 
 use crate::clock::clocks_agree;
 use crate::quorum::is_quorum;
@@ -13,6 +14,7 @@ const STEP_MIN_MS: u64 = 1_000;
 /// What one process knows about its own past. It is never stored: a disk could be rolled back with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Witness {
+    running_since_ms: u64,
     quiet_since_ms: u64,
     /// Wall clock minus monotonic clock. It changes when a machine is reverted with its memory.
     origin_ms: u64,
@@ -23,14 +25,16 @@ pub struct Witness {
 pub struct Report {
     /// Its wall clock.
     pub clock_ms: u64,
-    /// Since this time it has run without a jump of its clocks, and it has stored no entry with a later time.
+    /// Since this time it has run without a jump of its clocks.
+    pub running_since_ms: u64,
+    /// Since this time it has run like that, and it has stored no entry with a later time.
     pub quiet_since_ms: u64,
 }
 
 impl Witness {
     /// A process that starts now.
     pub const fn new(wall_ms: u64, monotonic_ms: u64) -> Self {
-        Self { quiet_since_ms: wall_ms, origin_ms: wall_ms.saturating_sub(monotonic_ms) }
+        Self { running_since_ms: wall_ms, quiet_since_ms: wall_ms, origin_ms: wall_ms.saturating_sub(monotonic_ms) }
     }
 
     /// Must be called before an entry is acknowledged. The entry counts even if a leader truncates it later.
@@ -44,23 +48,26 @@ impl Witness {
         if fresh.origin_ms.abs_diff(self.origin_ms) >= STEP_MIN_MS {
             *self = fresh;
         }
-        Report { clock_ms: wall_ms, quiet_since_ms: self.quiet_since_ms }
+        Report { clock_ms: wall_ms, running_since_ms: self.running_since_ms, quiet_since_ms: self.quiet_since_ms }
     }
 }
 
-/// The earliest time since which a whole quorum has been quiet.
+/// The earliest time since which a whole quorum has been quiet, or all voters have been running.
 ///
 /// A report counts only if its clock agrees with `now_ms`, which also rules out an old report. Without a quorum of those
 /// the result is `None`, and the leader must not propose: its own clock may be the wrong one.
 pub fn quiet_since(voters: &[BTreeSet<u64>], reports: &BTreeMap<u64, Report>, now_ms: u64) -> Option<u64> {
-    let current = reports.iter().filter(|(_, report)| clocks_agree(report.clock_ms, now_ms));
-    let by_time: BTreeSet<(u64, u64)> = current.map(|(node, report)| (report.quiet_since_ms, *node)).collect();
+    let current = |node: &u64| reports.get(node).filter(|report| clocks_agree(report.clock_ms, now_ms));
+    let by_time: BTreeSet<(u64, u64)> =
+        reports.keys().filter_map(|node| Some((current(node)?.quiet_since_ms, *node))).collect();
+    let starts = voters.iter().flatten().map(|node| current(node).map_or(u64::MAX, |report| report.running_since_ms));
+    let all_running_since_ms = starts.max()?;
 
     let mut quiet = BTreeSet::new();
     for (since_ms, node) in by_time {
         quiet.insert(node);
         if is_quorum(voters, &quiet) {
-            return Some(since_ms);
+            return Some(since_ms.min(all_running_since_ms));
         }
     }
     None
@@ -86,11 +93,26 @@ mod tests {
     fn only_a_quorum_of_current_reports_counts() {
         let voters = [BTreeSet::from([1, 2, 3])];
         let reports = [(1, 100_000, 30), (2, 96_000, 10), (3, 100_000, 20), (9, 104_000, 0)]
-            .map(|(node, clock_ms, quiet_since_ms)| (node, Report { clock_ms, quiet_since_ms }))
+            .map(|(node, clock_ms, quiet_since_ms)| {
+                (node, Report { clock_ms, running_since_ms: quiet_since_ms, quiet_since_ms })
+            })
             .into();
 
         assert_eq!(quiet_since(&voters, &reports, 100_000), Some(20));
         assert_eq!(quiet_since(&voters, &reports, 100_001), Some(30));
         assert_eq!(quiet_since(&voters, &reports, 104_001), None);
+    }
+
+    #[test]
+    fn entries_that_were_never_committed_are_harmless_if_every_voter_kept_running() {
+        let voters = [BTreeSet::from([1, 2, 3])];
+        let mut witness = Witness::new(10_000, 0);
+        witness.stored(50_000);
+        let report = witness.report(100_000, 90_000);
+        let with_third = |third| quiet_since(&voters, &[(1, report), (2, report), (3, third)].into(), 100_000);
+
+        assert_eq!(with_third(report), Some(10_000));
+        assert_eq!(with_third(Report { clock_ms: 60_000, ..report }), Some(50_000), "absent");
+        assert_eq!(with_third(witness.report(100_000, 30_000)), Some(50_000), "reverted with its memory");
     }
 }

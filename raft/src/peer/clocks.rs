@@ -27,7 +27,10 @@ impl Stamp {
     pub fn read(headers: &HeaderMap) -> Option<Self> {
         let mut numbers = headers.get(wire::HEADER_TIME)?.to_str().ok()?.split('/');
         let mut next = || numbers.next()?.parse().ok();
-        Some(Self { report: Report { clock_ms: next()?, quiet_since_ms: next()? }, log_term: next()? })
+        Some(Self {
+            report: Report { clock_ms: next()?, running_since_ms: next()?, quiet_since_ms: next()? },
+            log_term: next()?,
+        })
     }
 }
 
@@ -65,8 +68,11 @@ impl Clocks {
     }
 
     pub fn header(&self) -> (HeaderName, HeaderValue) {
-        let Report { clock_ms, quiet_since_ms } = self.own_report();
-        (HeaderName::from_static(wire::HEADER_TIME), value(&format!("{clock_ms}/{quiet_since_ms}/{}", self.log_term())))
+        let Report { clock_ms, running_since_ms, quiet_since_ms } = self.own_report();
+        (
+            HeaderName::from_static(wire::HEADER_TIME),
+            value(&format!("{clock_ms}/{running_since_ms}/{quiet_since_ms}/{}", self.log_term())),
+        )
     }
 
     /// Records the stamp of a member's message.
@@ -86,7 +92,8 @@ impl Clocks {
     /// Whether what this peer says about rollbacks counts: see [`must_believe`].
     pub fn believes(&self, node: u64) -> bool {
         let vote = self.wal.vote().and_then(|bytes| codec::decode::<Vote>(&bytes).ok()).unwrap_or_default();
-        let (own_log, own_vote) = (self.log_term(), vote.leader_id().term);
+        let own_vote = vote.leader_id().term;
+        let own_log = self.log_term();
         self.lock().stamps.get(&node).is_none_or(|(stamp, _)| must_believe(own_log, own_vote, stamp.log_term))
     }
 

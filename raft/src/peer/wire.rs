@@ -37,8 +37,8 @@ pub const HEADER_LEASE: &str = "x-consigner-lease";
 /// Header, of calls and of answers: the start of the receiver that called the sender last, and the number of that call:
 /// `<tag>/<number>`. A receiver that remembers fewer calls was rolled back.
 pub const HEADER_SEEN: &str = "x-consigner-seen";
-/// Header, of calls and of answers: `<clock>/<quiet since>/<term of the last entry>`, the times in milliseconds since the
-/// Unix epoch. Every version with rules 5 sends it.
+/// Header, of calls and of answers: `<clock>/<running since>/<quiet since>/<term of the last entry>`, the times in
+/// milliseconds since the Unix epoch. Every version with rules 5 sends it.
 pub const HEADER_TIME: &str = "x-consigner-time";
 
 /// Header of a CONNECT call: the node at whose end of the tunnel the bytes are to arrive. The receiver passes them on, or
