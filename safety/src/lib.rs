@@ -3,6 +3,7 @@
 //! The crate has no I/O, clocks, locks or async code: times and messages are arguments.
 
 pub mod admission;
+pub mod append;
 pub mod clock;
 pub mod lineage;
 pub mod primitives;

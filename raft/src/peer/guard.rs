@@ -3,7 +3,7 @@
 //! A caller can stop this node in only a few cases, and only if it has proved to be a member: see
 //! [`Refusal::is_fatal_here`].
 
-use crate::consensus::raft_types::{self, AppendRequest, InstallRequest};
+use crate::consensus::raft_types::{self, InstallRequest};
 use crate::consensus::state_machine::SharedState;
 use crate::peer::headers::LocalIdentity;
 use crate::peer::moved::Moved;
@@ -12,6 +12,7 @@ use crate::peer::wire;
 use crate::rejoin::incarnations::PeerIncarnations;
 use crate::types::Member;
 use consigner_rules::State;
+use consigner_safety::append::{Append, Conflict, FollowerLog, snapshot_keeps};
 use consigner_storage::log::{Wal, WalError};
 use consigner_storage::{Boot, LogPosition, snapshot_body};
 use http::HeaderMap;
@@ -221,14 +222,14 @@ impl PeerGuard {
         let own = self.shared.read(|state| state.timeline().lineage().clone());
         let end = part.meta.last_log_id.as_ref().map(raft_types::position);
         let Some((end, committed)) = end.zip(self.wal.committed()) else { return Ok(()) };
-        if part.offset > 0 || end <= committed {
-            // Later parts follow a checked one, and openraft does not install a snapshot that is no newer.
+        if part.offset > 0 {
+            // Later parts follow a checked one.
             return Ok(());
         }
 
         // A record that cannot be read stops the installation later, with a better message.
         let Ok(start) = State::from_records(snapshot_body::first_record(&part.data)) else { return Ok(()) };
-        if end.index > committed.index && start.timeline().lineage().continues(&own) {
+        if snapshot_keeps((end, start.timeline().lineage()), (committed, &own)) {
             return Ok(());
         }
         Err(Refusal::AgreedIsLost { committed })
@@ -259,19 +260,34 @@ impl Appends {
         (last, committed): (Option<LogPosition>, Option<LogPosition>),
         read: impl FnOnce(RangeInclusive<u64>) -> Result<Held, WalError>,
     ) -> Result<Result<(), Refusal>, WalError> {
-        let leader = append.request.vote.leader_id();
-        if last.max(committed).is_some_and(|newest| (newest.term, newest.node) > (leader.term, leader.node_id)) {
-            // It was deposed and has not heard so: openraft tells it.
+        let request = &append.request;
+        let term = request.vote.leader_id().term;
+        let node = request.vote.leader_id().node_id;
+        // Entries are compared as values: another version may have written the same entry in other bytes.
+        let append = Append {
+            leader: (term, node),
+            leader_last: append.leader_last,
+            previous: request.prev_log_id.as_ref().map(raft_types::position),
+            entries: request.entries.iter().map(|entry| (raft_types::position(&entry.log_id), entry)).collect(),
+        };
+        let log = FollowerLog { last, committed };
+        if append.is_outdated(log) {
             return Ok(Ok(()));
         }
-        let must_hold = if self.is_newest(from) { last } else { committed };
-        let checked = sent_by_its_leader(append)
-            .and_then(|()| lost_log(append, must_hold))
-            .and_then(|()| outlives_agreed(append, committed));
-        if checked.is_err() {
-            return Ok(checked);
-        }
-        Self::compare_held(me, &append.request, committed, read)
+
+        let is_overtaken = !self.is_newest(from);
+        let mut indexes = append.compared(log).map(|(position, _)| position.index);
+        let stored = match indexes.next() {
+            Some(first) => read(first..=indexes.last().unwrap_or(first))?,
+            None => Held::new(),
+        };
+
+        Ok(append.check(log, &stored, is_overtaken).map_err(|conflict| match conflict {
+            Conflict::Deposed(last) => Refusal::Deposed { term, node, last },
+            Conflict::LostOwnEntry(here) => Refusal::LostLog { term, theirs: append.leader_last, here },
+            Conflict::LacksCommitted(committed) => Refusal::AgreedIsLost { committed },
+            Conflict::Rewritten(position) => Refusal::Rewritten { position, is_ours: position.node == me },
+        }))
     }
 
     /// Only the newest append of a process shows where its log ends now. An overtaken one comes from the same process,
@@ -286,74 +302,6 @@ impl Appends {
         let newest = from.sequence >= *last;
         *last = (*last).max(from.sequence);
         newest
-    }
-
-    /// openraft skips entries whose log id it already holds. If their content differs, the leader was rolled back and
-    /// rewrote them, and a quorum could count a record that differs between its members. openraft also stops a node
-    /// whose leader contradicts committed entries.
-    fn compare_held(
-        me: u64,
-        request: &AppendRequest,
-        committed: Option<LogPosition>,
-        read: impl FnOnce(RangeInclusive<u64>) -> Result<Held, WalError>,
-    ) -> Result<Result<(), Refusal>, WalError> {
-        let sent = request.entries.iter().map(|entry| (raft_types::position(&entry.log_id), Some(entry)));
-        let previous = request.prev_log_id.as_ref().map(raft_types::position).map(|position| (position, None));
-        // Past the committed entries, openraft compares the log ids; only the content is checked here.
-        let is_agreed = |position: &LogPosition| committed.is_some_and(|committed| position.index <= committed.index);
-        let previous = previous.filter(|(position, _)| is_agreed(position) && Some(*position) != committed);
-        let sent: Vec<_> = previous.into_iter().chain(sent).collect();
-        let (Some((first, _)), Some((end, _))) = (sent.first(), sent.last()) else { return Ok(Ok(())) };
-        let held = read(first.index..=end.index)?;
-        for (position, entry) in sent {
-            let Some((here, held)) = held.iter().find(|(here, _)| here.index == position.index) else { continue };
-            if *here != position {
-                match committed.filter(|_| is_agreed(&position)) {
-                    Some(committed) => return Ok(Err(Refusal::AgreedIsLost { committed })),
-                    None => continue,
-                }
-            }
-            // Compared as values: another version may have written the same entry in other bytes.
-            let differs = |entry: &raft_types::Entry| held.as_ref().is_some_and(|held| held != entry);
-            if entry.is_some_and(differs) {
-                return Ok(Err(Refusal::Rewritten { position, is_ours: position.node == me }));
-            }
-        }
-        Ok(Ok(()))
-    }
-}
-
-/// A leader's append names no entry newer than its vote.
-fn sent_by_its_leader(append: &wire::Append) -> Result<(), Refusal> {
-    let leader = append.request.vote.leader_id();
-    let sent = append.request.entries.last().map(|entry| raft_types::position(&entry.log_id));
-    match append.leader_last.max(sent) {
-        Some(last) if (last.term, last.node) > (leader.term, leader.node_id) => {
-            Err(Refusal::Deposed { term: leader.term, node: leader.node_id, last })
-        }
-        Some(_) | None => Ok(()),
-    }
-}
-
-/// An elected leader holds every earlier committed entry, so its log cannot be shorter. For its own entries, an
-/// overtaken append may report less.
-fn outlives_agreed(append: &wire::Append, committed: Option<LogPosition>) -> Result<(), Refusal> {
-    let leader = append.request.vote.leader_id();
-    let is_by_others = |committed: &LogPosition| (committed.term, committed.node) != (leader.term, leader.node_id);
-    let ends = append.leader_last.map(|last| last.index);
-    match committed.filter(is_by_others) {
-        Some(committed) if ends < Some(committed.index) => Err(Refusal::AgreedIsLost { committed }),
-        Some(_) | None => Ok(()),
-    }
-}
-
-/// A leader whose own log ends before an entry that it sent in this very term has lost its disk.
-fn lost_log(append: &wire::Append, here: Option<LogPosition>) -> Result<(), Refusal> {
-    let leader = append.request.vote.leader_id();
-    let Some(here) = here.filter(|here| here.term == leader.term && here.node == leader.node_id) else { return Ok(()) };
-    match append.leader_last {
-        Some(theirs) if theirs >= here => Ok(()),
-        theirs => Err(Refusal::LostLog { term: leader.term, theirs, here }),
     }
 }
 

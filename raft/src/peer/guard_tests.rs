@@ -100,7 +100,7 @@ fn proposal(at: u64) -> EntryPayload<crate::consensus::raft_types::TypeConfig> {
 
 fn append(leader: (u64, u64), leader_last: Option<LogPosition>, entries: Vec<Entry>) -> wire::Append {
     let vote = Vote::new_committed(leader.0, leader.1);
-    let request = AppendRequest { vote, prev_log_id: None, entries, leader_commit: None };
+    let request = raft_types::AppendRequest { vote, prev_log_id: None, entries, leader_commit: None };
     wire::Append { leader_last, request }
 }
 
