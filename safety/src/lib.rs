@@ -7,6 +7,7 @@ pub mod append;
 pub mod clock;
 pub mod lineage;
 pub mod primitives;
+pub mod proposal;
 pub mod quorum;
 pub mod slashing;
 pub mod timeline;

@@ -8,12 +8,14 @@ use consigner_safety::admission::{self, Admission, Holdings, Responses};
 use consigner_safety::clock::{SlotClock, clocks_agree};
 use consigner_safety::lineage::{branch_term, must_believe};
 use consigner_safety::primitives::{Epoch, Root};
+use consigner_safety::proposal::{Delay, LeaderView, Proposer, VOTERS_WAIT};
 use consigner_safety::quorum::is_quorum;
 use consigner_safety::slashing::{ActiveFloor, AgreedDuty, Floor, FloorCause, History, Ruling};
-use consigner_safety::timeline::{Correction, LONG_GAP_MS, TimeNote, TimeRules, Timeline, stalled_at};
-use consigner_safety::witness::{Witness, quiet_since};
+use consigner_safety::timeline::{Correction, LONG_GAP_MS, TimeRules, Timeline, stalled_at};
+use consigner_safety::witness::Witness;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
 pub const NODES: usize = 4;
 
@@ -249,11 +251,23 @@ impl World {
             let node = &mut self.nodes[id];
             (id as u64, node.witness.report(wall_ms, self.true_ms - node.lost_ms))
         });
-        let quiet_since_ms = Some(quiet_since(&voters, &reports.collect(), now_ms)?);
+        let reports = reports.collect();
 
         let has_gap_rule = !scenario.old.contains(&OldRule::NoGapRule);
         let rules = has_gap_rule.then(|| TimeRules { clock: clock(), pauses: true });
-        let is_gap = has_gap_rule && log.timeline.is_gap(now_ms, quiet_since_ms);
+        let view = LeaderView {
+            now_ms,
+            term: branch_term(now_ms),
+            rules,
+            timeline: &log.timeline,
+            voters: &voters,
+            reports: &reports,
+        };
+        let mut proposer = Proposer::default();
+        let first_try = proposer.step(Duration::ZERO, view);
+        let starts_branch = first_try == Err(Delay::AbsentVoters);
+        let note = first_try.or_else(|_| proposer.step(VOTERS_WAIT, view)).ok()?;
+
         let is_unknown =
             members(group).any(|node| self.admission(scenario, &voters, node, group) == Admission::Unknown);
         // Such a node waits for the absent voter, and for longer than a gap.
@@ -262,7 +276,7 @@ impl World {
         }
 
         let stalled = stalled_at(log.history.attestation.map(|mark| (mark.max_source, mark.max_target)));
-        log.timeline.advance(now_ms, Some(TimeNote { rules, quiet_since_ms }), || stalled);
+        log.timeline.advance(now_ms, note, || stalled);
         if is_unknown && !has_gap_rule {
             let marks = Floor::covering(clock(), now_ms);
             log.timeline.raise(ActiveFloor { marks, cause: FloorCause::Restart, set_at_ms: now_ms }, stalled);
@@ -270,7 +284,7 @@ impl World {
 
         let (mut term, last_leader) = members(group).map(|node| self.nodes[node].vote).max()?;
         term += u64::from(last_leader != leader || !self.nodes[leader].is_admitted);
-        if (is_gap || is_unknown) && group != log.voters && !scenario.old.contains(&OldRule::UnrankedForks) {
+        if (starts_branch || is_unknown) && !scenario.old.contains(&OldRule::UnrankedForks) {
             // A restarted node waits for the absent voter, so two branches are taken to be a gap apart.
             term = term.max(branch_term(now_ms + 12_000 * u64::from(self.entries_written)));
         }

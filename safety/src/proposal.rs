@@ -1,0 +1,115 @@
+//! Whether a leader may give an entry its time. The ceiling and the gap rule rely on that time.
+
+use crate::clock::clocks_agree;
+use crate::lineage::branch_term;
+use crate::timeline::{GAP_MS, TimeNote, TimeRules, Timeline};
+use crate::witness::{Report, quiet_since};
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How long the entry after a gap waits for absent voters. Links heal one by one, and a voter that ran throughout can
+/// save the rest of an epoch.
+pub const VOTERS_WAIT: Duration = Duration::from_secs(2);
+
+/// What a leader knows when it wants to write an entry.
+#[derive(Debug, Clone, Copy)]
+pub struct LeaderView<'a> {
+    /// Its wall clock, which becomes the entry's time.
+    pub now_ms: u64,
+    /// The term of its vote.
+    pub term: u64,
+    /// Its settings.
+    pub rules: Option<TimeRules>,
+    /// Of the entries that it has applied.
+    pub timeline: &'a Timeline,
+    /// Two sets while the membership changes.
+    pub voters: &'a [BTreeSet<u64>],
+    /// The latest report of each node, its own included.
+    pub reports: &'a BTreeMap<u64, Report>,
+}
+
+/// Why no entry may be written yet.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Delay {
+    /// No quorum confirms the leader's clock.
+    UnconfirmedClock,
+    /// The entry would follow a gap, and absent voters may still arrive.
+    AbsentVoters,
+    /// The entry would start a branch, so the leader must first be elected in a [`branch_term`].
+    LowTerm,
+}
+
+/// Decides on each entry of a leader.
+#[derive(Debug, Default)]
+pub struct Proposer {
+    /// The start of the gap for which absent voters are awaited, and since when they are.
+    waiting: Option<(Option<u64>, Duration)>,
+}
+
+impl Proposer {
+    /// Returns the note that must go with the entry, if it needs one. `now` is a reading of the monotonic clock.
+    pub fn step(&mut self, now: Duration, view: LeaderView<'_>) -> Result<Option<TimeNote>, Delay> {
+        let LeaderView { now_ms, term, rules, timeline, voters, reports } = view;
+        if rules.is_none() {
+            return Ok(timeline.rules().map(|_| TimeNote { rules, quiet_since_ms: None }));
+        }
+
+        let quiet_since_ms = quiet_since(voters, reports, now_ms);
+        if quiet_since_ms.is_none() {
+            // An upgrade must not stop a cluster whose clocks differ. It goes on without the rules, and doctor says so.
+            return if timeline.rules().is_none() { Ok(None) } else { Err(Delay::UnconfirmedClock) };
+        }
+
+        let is_present = |voter| reports.get(voter).is_some_and(|report| clocks_agree(report.clock_ms, now_ms));
+        if timeline.is_gap(now_ms, quiet_since_ms) && !voters.iter().flatten().all(is_present) {
+            self.waiting.take_if(|(gap_start_ms, _)| *gap_start_ms != timeline.newest_ms());
+            let (_, since) = *self.waiting.get_or_insert((timeline.newest_ms(), now));
+            if now.saturating_sub(since) < VOTERS_WAIT {
+                return Err(Delay::AbsentVoters);
+            }
+            if term < branch_term(now_ms.saturating_sub(GAP_MS)) {
+                return Err(Delay::LowTerm);
+            }
+        }
+
+        let needs_note = rules != timeline.rules() || timeline.is_gap(now_ms, None);
+        Ok(needs_note.then_some(TimeNote { rules, quiet_since_ms }))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::clock::SlotClock;
+
+    #[test]
+    fn an_entry_needs_a_confirmed_clock_and_after_a_gap_all_voters_or_a_branch_term() {
+        let rules = SlotClock::new(0, 12_000, 32).map(|clock| TimeRules { clock, pauses: false });
+        let log_until = |newest_ms| {
+            let mut timeline = Timeline::default();
+            timeline.advance(newest_ms, Some(TimeNote { rules, quiet_since_ms: None }), || None);
+            timeline
+        };
+        let [recent, old, older] = [99_000, 50_000, 40_000].map(log_until);
+        let upgraded = Timeline::default();
+        let report = Report { clock_ms: 100_000, running_since_ms: 90_000, quiet_since_ms: 90_000 };
+        let with_note = Ok(Some(TimeNote { rules, quiet_since_ms: Some(90_000) }));
+
+        let mut proposer = Proposer::default();
+        for (second, timeline, present, term, expected) in [
+            (0, &upgraded, 1, 1, Ok(None)),
+            (1, &upgraded, 2, 1, with_note),
+            (2, &recent, 1, 1, Err(Delay::UnconfirmedClock)),
+            (3, &recent, 2, 1, Ok(None)),
+            (4, &old, 3, 1, with_note),
+            (5, &old, 2, 88, Err(Delay::AbsentVoters)),
+            (7, &old, 2, 87, Err(Delay::LowTerm)),
+            (8, &old, 2, 88, with_note),
+            (9, &older, 2, 88, Err(Delay::AbsentVoters)),
+        ] {
+            let reports = &(1..=present).map(|node| (node, report)).collect();
+            let view = LeaderView { now_ms: 100_000, term, rules, timeline, voters: &[[1, 2, 3].into()], reports };
+            assert_eq!(proposer.step(Duration::from_secs(second), view), expected, "second {second}");
+        }
+    }
+}
