@@ -1,5 +1,6 @@
 //! A monotonic clock that counts suspend: a lease must expire while the machine sleeps.
 
+use consigner_safety::clock::Moment;
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
 use tokio::time::{Interval, MissedTickBehavior};
@@ -13,38 +14,33 @@ const SINCE_BOOT: ClockId = ClockId::Monotonic;
 
 /// A reading of the clock, comparable within one boot of the machine.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub struct Instant {
-    since_boot: Duration,
-    /// Since the Unix epoch.
-    wall: Duration,
-}
+pub struct Instant(pub Moment);
 
 impl Instant {
     /// Now.
     pub fn now() -> Self {
-        Self { since_boot: read(SINCE_BOOT), wall: read(ClockId::Realtime) }
+        Self(Moment { since_boot: since_boot(), wall: read(ClockId::Realtime) })
     }
 
     /// Time since this reading; zero if it is in the future.
     pub fn elapsed(self) -> Duration {
-        read(SINCE_BOOT).saturating_sub(self.since_boot)
+        since_boot().saturating_sub(self.0.since_boot)
     }
 
-    /// Time since then by whichever clock says more. A machine that was put back to a snapshot with its memory goes on
-    /// where its monotonic clock stood, and only the wall clock tells how long ago that was.
+    /// Time since then by whichever clock says more: see [`Moment::since`].
     pub fn age(self) -> Duration {
-        self.elapsed().max(read(ClockId::Realtime).saturating_sub(self.wall))
+        Self::now().0.since(self.0)
     }
 
     /// An earlier reading.
     pub fn before(self, by: Duration) -> Self {
-        Self { since_boot: self.since_boot.saturating_sub(by), wall: self.wall.saturating_sub(by) }
+        Self(Moment { since_boot: self.0.since_boot.saturating_sub(by), wall: self.0.wall.saturating_sub(by) })
     }
 
     /// This reading as seen by a machine that was rolled back by `by`: only the wall clock has advanced.
     #[cfg(test)]
     pub fn put_back(self, by: Duration) -> Self {
-        Self { wall: self.wall.saturating_sub(by), ..self }
+        Self(Moment { wall: self.0.wall.saturating_sub(by), ..self.0 })
     }
 }
 
@@ -71,8 +67,8 @@ pub fn ticker(period: Duration) -> Interval {
 }
 
 /// The monotonic clock.
-pub fn since_boot_ms() -> u64 {
-    millis(read(SINCE_BOOT))
+pub fn since_boot() -> Duration {
+    read(SINCE_BOOT)
 }
 
 /// Whole milliseconds, saturating.

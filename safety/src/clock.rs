@@ -2,6 +2,7 @@
 
 use crate::primitives::{Epoch, Slot};
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 
 /// Nodes whose clocks differ by more than this do not work together.
 pub const CLOCKS_APART_MAX_MS: u64 = 4_000;
@@ -9,6 +10,23 @@ pub const CLOCKS_APART_MAX_MS: u64 = 4_000;
 /// Whether two readings could come from correct clocks at one moment.
 pub const fn clocks_agree(one_ms: u64, other_ms: u64) -> bool {
     one_ms.abs_diff(other_ms) <= CLOCKS_APART_MAX_MS
+}
+
+/// A reading of both clocks of a machine.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Default)]
+pub struct Moment {
+    /// The monotonic clock.
+    pub since_boot: Duration,
+    /// Since the Unix epoch.
+    pub wall: Duration,
+}
+
+impl Moment {
+    /// Time since an earlier reading, by whichever clock says more. A machine that was reverted with its memory goes on
+    /// where its monotonic clock stood, and only the wall clock tells how long ago that was.
+    pub fn since(self, earlier: Self) -> Duration {
+        self.since_boot.saturating_sub(earlier.since_boot).max(self.wall.saturating_sub(earlier.wall))
+    }
 }
 
 /// The clock of a chain whose slots all have the same length. Times are milliseconds since the Unix epoch.

@@ -8,20 +8,16 @@
 
 pub mod raise;
 
-use crate::clock;
 use consigner_base::time::now_ms;
 use consigner_rules::command::Floor;
+use consigner_safety::admission::handshake::FLOOR_MARGIN_MS;
 use consigner_storage::Note;
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock};
-use std::time::Duration;
 
 /// The file that keeps a due floor across restarts.
 pub const FLOOR_DUE: &str = "floor-due";
-
-/// A floor is computed this far ahead of the clock. If clocks differ by more, none is set.
-pub const CLOCKS_APART_MAX: Duration = Duration::from_secs(12);
 
 /// The reason given for refusing requests while a floor is due.
 pub const FLOOR_IS_DUE: &str = "records may be lost: a floor is being set at the current epoch";
@@ -29,7 +25,7 @@ pub const FLOOR_IS_DUE: &str = "records may be lost: a floor is being set at the
 /// Maps a time in Unix milliseconds to the floor for that time; `None` if the network's genesis time is unknown.
 pub type FloorAt = Arc<dyn Fn(u64) -> Option<Floor> + Send + Sync>;
 
-/// The floor to which this node must raise all histories before it signs as leader.
+/// The floor that this node must set before it signs as leader.
 pub struct DueFloor {
     floor_at: FloorAt,
     note: Note,
@@ -58,13 +54,12 @@ impl DueFloor {
         self.by_clock(0).is_some()
     }
 
-    /// The floor for this machine's time plus `margins` times [`CLOCKS_APART_MAX`].
+    /// The floor for this machine's time plus `margins` times [`FLOOR_MARGIN_MS`].
     fn by_clock(&self, margins: u64) -> Option<Floor> {
-        let margin = clock::millis(CLOCKS_APART_MAX);
-        (self.floor_at)(now_ms().saturating_add(margin.saturating_mul(margins)))
+        (self.floor_at)(now_ms().saturating_add(FLOOR_MARGIN_MS.saturating_mul(margins)))
     }
 
-    /// Durably records that the histories must reach `floor`. Blocks for a disk write.
+    /// Durably records that `floor` must be set. Blocks for a disk write.
     fn demand(&self, floor: Floor) -> io::Result<()> {
         let _one_at_a_time = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let due = self.get().map_or(floor, |held| held.max(floor));

@@ -1,4 +1,4 @@
-//! Raises the histories to a floor that is due, and announces it to the other members.
+//! Sets a floor that is due, and announces it to the other members.
 
 use crate::cluster::Cluster;
 use crate::due_floor::FLOOR_IS_DUE;
@@ -23,7 +23,7 @@ const ANNOUNCE_DEADLINE: Duration = Duration::from_secs(2);
 /// Histories in one proposal.
 const CHUNK: usize = 1_000;
 
-/// Raises histories while this node leads and a floor is due. Runs until it is cancelled.
+/// Sets a due floor while this node leads. Runs until it is cancelled.
 pub async fn raise_due_floor(cluster: Cluster) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
@@ -73,7 +73,7 @@ impl Cluster {
         self.floor.is_due().then_some(FLOOR_IS_DUE).or_else(|| self.open_gap())
     }
 
-    /// Whether all histories have reached the floor. The state proves nothing while entries remain to be applied.
+    /// Whether the floor is set. The state proves nothing while entries remain to be applied.
     fn has_reached(&self, floor: Floor) -> bool {
         self.liveness.lease.is_alive() && self.read(|state| below(state, floor).is_empty())
     }
@@ -109,7 +109,7 @@ impl Cluster {
         false
     }
 
-    /// Durably commits this node to raising the histories to the present before it signs as leader. Returns whether
+    /// Durably commits this node to setting a floor at the present before it signs as leader. Returns whether
     /// that succeeded.
     pub(crate) async fn demand_floor(&self) -> bool {
         let Some(floor) = self.floor.by_clock(1) else {
@@ -152,12 +152,12 @@ impl Cluster {
         is_accepted
     }
 
-    /// Whether a candidate would raise the histories before it signs. One that never restarted may not know of the
+    /// Whether a candidate would set the floor before it signs. One that never restarted may not know of the
     /// floor: it is notified in the background, since a vote has no time for a call, and gets the vote when it asks
     /// again.
     pub(crate) fn knows_of_floor(&self, candidate: u64) -> bool {
         let Some(floor) = self.floor.get() else { return true };
-        if self.floor.announced().get(&candidate).is_some_and(|announced| announced.max(floor) == *announced) {
+        if self.floor.announced().get(&candidate).is_some_and(|announced| announced.reaches(&floor)) {
             return true;
         }
         let member = self.consensus.members().remove(&candidate);

@@ -1,6 +1,6 @@
 //! The time that nodes tell each other with every call and every answer.
 
-use crate::clock::since_boot_ms;
+use crate::clock::{millis, since_boot};
 use crate::consensus::raft_types::Vote;
 use crate::peer::headers::value;
 use crate::peer::wire;
@@ -50,7 +50,7 @@ struct State {
 
 impl Clocks {
     pub fn new(wal: Arc<Wal>) -> Self {
-        let witness = Witness::new(now_ms(), since_boot_ms());
+        let witness = Witness::new(now_ms(), millis(since_boot()));
         Self { wal, state: Mutex::new(State { witness, stamps: BTreeMap::new(), reports: BTreeMap::new() }) }
     }
 
@@ -60,7 +60,7 @@ impl Clocks {
     }
 
     pub fn own_report(&self) -> Report {
-        self.lock().witness.report(now_ms(), since_boot_ms())
+        self.lock().witness.report(now_ms(), millis(since_boot()))
     }
 
     pub fn peer_reports(&self) -> BTreeMap<u64, Report> {

@@ -1,8 +1,8 @@
 //! Why a peer's call is refused, and the consequences for both nodes.
 
 use crate::peer::wire;
-use crate::rejoin::acked::Behind;
 use crate::rejoin::incarnations::{BootRefusal, replacement_advice};
+use consigner_safety::admission::acked::Behind;
 use consigner_storage::LogPosition;
 use http::StatusCode;
 

@@ -1,6 +1,6 @@
 //! Gives each entry its time. The ceiling and the gap rule rely on it, so a quorum has to confirm the leader's clock.
 
-use crate::clock::Instant;
+use crate::clock::since_boot;
 use crate::consensus::Consensus;
 use crate::peer::link::Links;
 use crate::peer::wire::Failure;
@@ -15,12 +15,11 @@ pub struct EntryClock {
     links: Arc<Links>,
     settings: TimeSettings,
     proposer: Proposer,
-    started: Instant,
 }
 
 impl EntryClock {
     pub fn new(consensus: Consensus, links: Arc<Links>, settings: TimeSettings) -> Self {
-        Self { consensus, links, settings, proposer: Proposer::default(), started: Instant::now() }
+        Self { consensus, links, settings, proposer: Proposer::default() }
     }
 
     /// The time of the next entry, and the note that must go with it. After an error nothing may be proposed.
@@ -40,7 +39,7 @@ impl EntryClock {
             voters: membership.membership().get_joint_config(),
             reports: &reports,
         };
-        let reason = match self.proposer.step(self.started.elapsed(), view) {
+        let reason = match self.proposer.step(since_boot(), view) {
             Ok(note) => return Ok((own.clock_ms, note)),
             Err(Delay::UnconfirmedClock) => "no quorum confirms its clock",
             Err(Delay::AbsentVoters) => "it is waiting for the other voters after an outage",

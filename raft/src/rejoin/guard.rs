@@ -7,6 +7,7 @@ use consigner_storage::{LogPosition, Note};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 use tokio::sync::Notify;
 
 /// The file that keeps a node from starting once it has been told of its rollback.
@@ -38,7 +39,7 @@ struct Waiting {
     /// See [`RejoinGuard::reannounce`].
     reannounce_all: bool,
     /// The end of the log of each member that said hello, admitted or not.
-    heard: BTreeMap<u64, (clock::Instant, Option<LogPosition>)>,
+    heard: BTreeMap<u64, (Duration, Option<LogPosition>)>,
     /// The membership that a stranger claims.
     claim: Option<MembershipClaim>,
     /// Until its log reaches this, this node does not stand, and votes for or follows only logs that reach it.
@@ -186,13 +187,13 @@ impl RejoinGuard {
     }
 
     /// Where the logs of the members that said hello end, and when they said so.
-    pub(super) fn heard(&self) -> BTreeMap<u64, (clock::Instant, Option<LogPosition>)> {
+    pub fn heard(&self) -> BTreeMap<u64, (Duration, Option<LogPosition>)> {
         self.lock().heard.clone()
     }
 
     /// Records where the log of a starting member ends.
     pub fn hear(&self, node: u64, last: Option<LogPosition>) {
-        self.lock().heard.insert(node, (clock::Instant::now(), last));
+        self.lock().heard.insert(node, (clock::since_boot(), last));
     }
 
     /// Whether this node's log, which ends at `last`, is still short of the required position.

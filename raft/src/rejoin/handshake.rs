@@ -1,28 +1,28 @@
-//! The asking side of the join handshake.
-//!
-//! The first round only asks, so that a copy that one member refuses replaces the original nowhere. Members store the
-//! start in the second round. Members that were down are greeted when they return. No leader is needed.
+//! The asking side of the join handshake: makes the calls that [`Handshake`] decides on, and greets members that were
+//! down when they return.
 
-use super::acked::Behind;
 use super::quorum::RejoinQuorum;
-use super::round::{HelloAnswer, Round, able_to_set_floor, obstacle, unsure};
+use super::wait_reason::{wait_reason, way_out};
 use crate::clock;
 use crate::cluster::Cluster;
 use crate::consensus::log_store;
 use crate::peer::error::CallError;
 use crate::peer::wire::{self, Greeting, Hello, Welcome};
 use crate::rejoin::guard::{AcceptRestartError, MembershipClaim};
-use crate::rejoin::round::{HEARD_MAX, HELLO_DEADLINE, ReportedHoldings, judge_behind, sum_up};
 use crate::types::{Election, Member};
 use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
-use consigner_safety::admission::{Admission, Holdings, Responses, judge};
-use consigner_storage::{Boot, LogPosition};
+use consigner_safety::admission::Holdings;
+use consigner_safety::admission::acked::Behind;
+use consigner_safety::admission::handshake::{Action, Answer, Handshake, LocalView, Round, Terms, Wait};
+use consigner_storage::Boot;
 use http::StatusCode;
 use std::collections::BTreeSet;
 use std::time::Duration;
-use tokio::time::Instant;
+
+/// Timeout for a hello, which includes a check of the caller's address and a disk write. Distance is added to it.
+pub const HELLO_DEADLINE: Duration = Duration::from_millis(600);
 
 /// Timeout for the process at a member's address to name its start.
 pub(super) const WHO_DEADLINE: Duration = Duration::from_millis(200);
@@ -43,13 +43,11 @@ const LISTEN: Duration = Duration::from_millis(500);
 /// How long a sole voter waits for silent learners: one of them may have become a voter.
 const LEARNERS_WAIT: Duration = Duration::from_secs(5);
 
-/// How long a quorum that cannot know whether it holds every record waits for the others. A validator loses at most
-/// this time plus the rest of an epoch.
-const UNKNOWN_MAX: Duration = Duration::from_secs(30);
-
 /// Asks to be admitted, then keeps announcing this start to members that were away. Runs until it is cancelled.
 pub async fn run_handshake(cluster: Cluster, rejoin_quorum: RejoinQuorum) {
     cluster.compare_network_at_start().await;
+
+    let mut handshake = Handshake::new(cluster.node_id(), cluster.floor.is_due());
     if !cluster.rejoin.guard.is_open() {
         if rejoin_quorum.is_enough(&BTreeSet::new()) {
             tokio::time::sleep(LISTEN).await;
@@ -57,61 +55,42 @@ pub async fn run_handshake(cluster: Cluster, rejoin_quorum: RejoinQuorum) {
                 cluster.rejoin.guard.open(None);
             }
         } else {
-            cluster.await_admission(&rejoin_quorum).await;
+            cluster.await_admission(&mut handshake, &rejoin_quorum).await;
         }
         if cluster.rejoin.guard.is_open() {
             cluster.entered();
         }
     }
-    cluster.keep_announcing().await;
+
+    cluster.keep_announcing(&mut handshake).await;
 }
 
 impl Cluster {
     /// Returns when the members or the operator have opened the rejoin guard, or it is closed for good.
-    async fn await_admission(&self, rejoin_quorum: &RejoinQuorum) {
+    async fn await_admission(&self, handshake: &mut Handshake, rejoin_quorum: &RejoinQuorum) {
         metrics::gauge!("consigner_entry_waiting").set(1.0);
         let mut pauses = Backoff::new(PAUSE_MIN, PAUSE_MAX);
-        let mut known = ReportedHoldings::new();
-        let was_floor_due = self.floor.is_due();
-        // The first and the latest round with the result `Unknown`.
-        let mut unknown: Option<(Instant, Instant)> = None;
-        let mut silent = BTreeSet::new();
+        let mut register = false;
+
         while !self.rejoin.guard.is_open() && !self.rejoin.guard.is_expelled() {
-            let (round, heard) = self.ask_to_enter(rejoin_quorum, &mut known, false).await;
-            let admission = judge(rejoin_quorum.configs(), self.node_id(), &heard);
-            // A few lost answers do not restart the countdown.
-            unknown = match admission {
-                Admission::Unknown => Some((unknown.map_or_else(Instant::now, |(since, _)| since), Instant::now())),
-                Admission::Wait | Admission::Enter { .. } => unknown.filter(|(_, last)| last.elapsed() < HEARD_MAX),
-            };
-            let waited = unknown.filter(|_| admission == Admission::Unknown).map(|(since, _)| since.elapsed());
-            // A member that has demanded a floor meanwhile has already waited for everybody.
-            let is_floor_due = self.floor.is_due() && !was_floor_due;
-            let has_waited_enough = waited.is_some_and(|waited| waited >= UNKNOWN_MAX || is_floor_due);
-            // A slow member may be the one that objects, so it is asked twice before this start is stored anywhere.
-            let is_heard = round.silent.keys().all(|node| silent.contains(node));
-            silent = round.silent.keys().copied().collect();
-            if is_heard && (has_waited_enough || matches!(admission, Admission::Enter { .. })) {
-                let (round, heard) = self.ask_to_enter(rejoin_quorum, &mut known, true).await;
-                let is_in = match judge(rejoin_quorum.configs(), self.node_id(), &heard) {
-                    Admission::Enter { reach } => self.enter(rejoin_quorum, reach, &heard).await,
-                    Admission::Unknown => {
-                        has_waited_enough && self.enter_with_floor(rejoin_quorum, &round, &heard).await
+            let round = self.ask_to_enter(rejoin_quorum, register).await;
+            let action = handshake.step(&self.local_view(rejoin_quorum), &round);
+            register = action == Action::Register;
+            let wait = match action {
+                Action::Register => continue,
+                Action::Wait(wait) => wait,
+                Action::Enter(terms) => {
+                    if self.enter(rejoin_quorum, &round, terms).await {
+                        return;
                     }
-                    Admission::Wait => false,
-                };
-                if is_in {
-                    return;
+                    Wait::Members
                 }
-            }
-            let mut reason = round.describe();
-            if let Some(waited) = waited {
-                let is_possible = self.floor.has_clock() && rejoin_quorum.is_enough(&able_to_set_floor(&heard));
-                reason = unsure(&reason, is_possible.then(|| UNKNOWN_MAX.saturating_sub(waited)), &heard);
-            }
+            };
+
+            let reason = wait_reason(&round, &wait);
             let pause = pauses.next_pause();
             if pause >= PAUSE_MAX {
-                tracing::warn!(reason, "not let in yet");
+                tracing::warn!(reason, "not admitted yet");
             }
             self.rejoin.guard.wait(reason, round.silent.into_keys().collect(), !round.held_back.is_empty());
             // Any event, such as the operator's acceptance, ends the pause early.
@@ -119,74 +98,67 @@ impl Cluster {
         }
     }
 
-    /// Runs one round, combined with recent answers.
-    async fn ask_to_enter(
-        &self,
-        rejoin_quorum: &RejoinQuorum,
-        known: &mut ReportedHoldings,
-        register: bool,
-    ) -> (Round, Responses) {
-        let asked = rejoin_quorum.others().map(|(id, member)| async move {
+    fn local_view(&self, rejoin_quorum: &RejoinQuorum) -> LocalView {
+        LocalView {
+            now: clock::since_boot(),
+            voters: rejoin_quorum.configs().to_vec(),
+            last: self.consensus.wal.last(),
+            is_floor_due: self.floor.is_due(),
+            has_genesis_time: self.floor.has_clock(),
+            hellos: self.rejoin.guard.heard(),
+        }
+    }
+
+    /// Says hello to all other members, and asks what their disks hold.
+    async fn ask_to_enter(&self, rejoin_quorum: &RejoinQuorum, register: bool) -> Round {
+        let calls = rejoin_quorum.others().map(|(id, member)| async move {
             (id, tokio::join!(self.hello(id, member, register), self.ask_holdings(id, member)))
         });
+
         let mut round = Round::default();
-        for (id, (answer, held)) in futures::future::join_all(asked).await {
-            let answer = match (answer, held) {
-                (HelloAnswer::Welcome, None) => HelloAnswer::Silent("it does not say what its disk holds".to_owned()),
+        for (id, (answer, holdings)) in futures::future::join_all(calls).await {
+            let answer = match (answer, holdings) {
+                (Answer::Welcome, None) => Answer::Silent("it does not say what its disk holds".to_owned()),
                 (answer, _) => answer,
             };
-            round.take(id, answer);
-            known.extend(held.map(|held| (id, (clock::Instant::now(), held))));
+            round.add(id, answer);
+            round.holdings.extend(holdings.map(|holdings| (id, holdings)));
         }
-        let heard = sum_up(&self.rejoin.guard, &round, known);
-        (round, heard)
+        round
     }
 
-    async fn enter(&self, rejoin_quorum: &RejoinQuorum, reach: Option<LogPosition>, heard: &Responses) -> bool {
-        // A node that relies on a disk with a due floor needs the floor too. If only this node has one due, and others
-        // held every record throughout, that floor is in the past and stays unchanged.
-        let is_floor_due =
-            heard.holdings.values().any(|held| held.is_floor_due) || self.floor.is_due() && !heard.is_nothing_lost();
-        if is_floor_due && !self.demand_floor_with(rejoin_quorum, heard).await {
+    /// Opens the rejoin guard, unless the terms demand a floor that no quorum accepts.
+    async fn enter(&self, rejoin_quorum: &RejoinQuorum, round: &Round, terms: Terms) -> bool {
+        if let Some(able) = &terms.floor_with
+            && !self.demand_floor_with(rejoin_quorum, able).await
+        {
             return false;
         }
-        if self.consensus.wal.last() >= reach {
-            // Nobody holds more, so the next node to start may rely on this disk.
+
+        if terms.starts_branch {
+            tracing::error!(
+                away = ?round.silent.keys(),
+                "going on although records may be lost: validators sign from the next epoch on; if a disk was rolled back, \
+                 keys that were deleted since may be there again: see `consigner keys list`"
+            );
+            self.consensus.enter_branch_term().await;
+        } else {
+            tracing::info!(by = ?round.welcomed, "the members vouch for this node's disk");
+        }
+
+        if terms.is_complete {
             self.rejoin.completeness.complete(clock::Instant::now());
         }
-        tracing::info!(by = ?heard.welcomed, "the members vouch for this node's disk");
-        self.rejoin.guard.open(reach);
+        self.rejoin.guard.open(terms.reach);
         true
     }
 
-    /// Enters although no node can know whether a record is lost. All histories are raised before anything is signed.
-    async fn enter_with_floor(&self, rejoin_quorum: &RejoinQuorum, round: &Round, heard: &Responses) -> bool {
-        if !self.demand_floor_with(rejoin_quorum, heard).await {
-            return false;
-        }
-        let away: Vec<_> = round.silent.keys().collect();
-        tracing::error!(
-            ?away,
-            "going on although records may be lost: validators sign from the next epoch on; if a disk was put back, keys that \
-             were deleted since may be there again: see `consigner keys list`"
-        );
-        self.consensus.enter_branch_term().await;
-        self.rejoin.guard.open(None);
-        true
-    }
-
-    /// Any member of the quorum may lead, even one that never restarted, so each must know of the floor before this
-    /// node helps to elect it. A clock far from the others' would make the floor too low, or silence all validators for
-    /// days.
-    async fn demand_floor_with(&self, rejoin_quorum: &RejoinQuorum, heard: &Responses) -> bool {
-        let able = able_to_set_floor(heard);
-        if !rejoin_quorum.is_enough(&able) {
-            tracing::error!("{}", obstacle(heard));
-            return false;
-        }
+    /// See [`Terms::floor_with`].
+    async fn demand_floor_with(&self, rejoin_quorum: &RejoinQuorum, able: &BTreeSet<u64>) -> bool {
         if !self.demand_floor().await {
             return false;
         }
+
         let asked = rejoin_quorum.others().filter(|(id, _)| able.contains(id));
         let announced = asked.map(|(id, member)| async move { self.announce_floor(id, member).await.then_some(id) });
         let announced = futures::future::join_all(announced).await.into_iter().flatten().collect();
@@ -222,8 +194,10 @@ impl Cluster {
             if round.held_back.is_empty() && (round.silent.is_empty() || is_late) {
                 return true;
             }
-            tracing::warn!(reason = round.describe(), "the only voter waits for its learners");
-            self.rejoin.guard.wait(round.describe(), round.silent.into_keys().collect(), !round.held_back.is_empty());
+
+            let reason = wait_reason(&round, &Wait::Members);
+            tracing::warn!(reason, "the only voter waits for its learners");
+            self.rejoin.guard.wait(reason, round.silent.into_keys().collect(), !round.held_back.is_empty());
             tokio::time::sleep(PAUSE_MAX).await;
         }
     }
@@ -234,54 +208,52 @@ impl Cluster {
             rejoin_quorum.others().map(|(id, member)| async move { (id, self.hello(id, member, register).await) });
         let mut round = Round::default();
         for (id, heard) in futures::future::join_all(asked).await {
-            round.take(id, heard);
+            round.add(id, heard);
         }
         round
     }
 
-    async fn hello(&self, node: u64, member: &Member, register: bool) -> HelloAnswer {
+    async fn hello(&self, node: u64, member: &Member, register: bool) -> Answer {
         let (last, term_asked) = self.consensus.disk_position();
         let question = Hello { last, term: term_asked, register };
         let deadline = HELLO_DEADLINE + self.peers.links.probes.round_trip(node) * 2;
         let called = self.peers.links.call((node, member), wire::HELLO, &question, deadline).await;
         match called {
             Ok(Greeting::Welcome(welcome)) => self.learn(node, welcome).await,
-            Ok(Greeting::Behind { reason, .. }) if !self.peers.links.clocks.believes(node) => {
-                HelloAnswer::Silent(reason)
-            }
+            Ok(Greeting::Behind { reason, .. }) if !self.peers.links.clocks.believes(node) => Answer::Silent(reason),
             Ok(Greeting::Behind { floor, term, reason }) => {
-                // The request may have been overtaken in flight; the disk's current state decides.
                 let last = self.consensus.disk_position().0;
                 let vote = log_store::read_vote(&self.consensus.wal).ok().flatten().unwrap_or_default();
-                let answer = judge_behind((node, Behind { floor, term }), term_asked, (last, vote), reason.clone());
-                if matches!(answer, HelloAnswer::Expelled) {
+                let vote = (vote.leader_id().term, vote.leader_id().node_id);
+                let answer = Behind { floor, term }.judge(node, term_asked, last, vote, reason.clone());
+                if matches!(answer, Answer::Expelled) {
                     self.peers.links.expelled(node, &reason);
                 }
                 answer
             }
-            Err(CallError::Expelled { .. }) => HelloAnswer::Expelled,
+            Err(CallError::Expelled { .. }) => Answer::Expelled,
             Err(CallError::Refused { reason, status: StatusCode::FORBIDDEN, .. }) => {
                 // It may have been down when this node joined. An unresponsive member must not delay the round.
                 let cluster = self.clone();
                 let member = member.clone();
                 tokio::spawn(async move { cluster.send_membership(node, &member).await });
-                HelloAnswer::Silent(reason)
+                Answer::Silent(reason)
             }
             // Only these statuses judge this start. A member that does not know this node, or cannot answer, has no
             // opinion.
             Err(CallError::Refused {
                 reason, status: StatusCode::SERVICE_UNAVAILABLE | StatusCode::TOO_EARLY, ..
-            }) => HelloAnswer::HeldBack(reason),
-            Err(error) => HelloAnswer::Silent(one_line(&error)),
+            }) => Answer::HeldBack(reason),
+            Err(error) => Answer::Silent(one_line(&error)),
         }
     }
 
     /// Stores the starts that a member reports.
-    async fn learn(&self, from: u64, welcome: Welcome) -> HelloAnswer {
+    async fn learn(&self, from: u64, welcome: Welcome) -> Answer {
         let me = self.node_id();
         self.peers.guard.learn_members(from, welcome.members);
         if !self.peers.links.clocks.believes(from) {
-            return HelloAnswer::Welcome;
+            return Answer::Welcome;
         }
 
         let members: BTreeSet<u64> = self.consensus.members().into_keys().collect();
@@ -293,24 +265,23 @@ impl Cluster {
             .collect();
         let book = std::sync::Arc::clone(&self.rejoin.incarnations);
         match tokio::task::spawn_blocking(move || book.learn(incarnations)).await {
-            Ok(Ok(())) => HelloAnswer::Welcome,
+            Ok(Ok(())) => Answer::Welcome,
             Ok(Err(error)) => {
                 self.tasks.stop_for(&error);
-                HelloAnswer::Expelled
+                Answer::Expelled
             }
-            Err(_) => HelloAnswer::HeldBack("this node could not store the starts that a member reported".to_owned()),
+            Err(_) => Answer::HeldBack("this node could not store the starts that a member reported".to_owned()),
         }
     }
 
     /// Announces this start to members that were away, joined later or restarted. Runs until it is cancelled.
-    async fn keep_announcing(&self) {
+    async fn keep_announcing(&self, handshake: &mut Handshake) {
         let mut announced = BTreeSet::new();
-        let mut lags_since = None;
         loop {
             if self.rejoin.guard.is_expelled() {
                 return;
             }
-            lags_since = self.check_required_position(lags_since).await;
+            self.check_required_position(handshake).await;
             for node in self.rejoin.guard.take_to_reannounce() {
                 announced.remove(&node);
             }
@@ -326,7 +297,7 @@ impl Cluster {
             members.extend(self.consensus.members());
             let away = members.iter().filter(|(node, _)| **node != self.node_id() && !announced.contains(*node));
             let asked = away.map(|(node, member)| async move {
-                let is_welcome = matches!(self.hello(*node, member, true).await, HelloAnswer::Welcome);
+                let is_welcome = matches!(self.hello(*node, member, true).await, Answer::Welcome);
                 (is_welcome && self.send_membership(*node, member).await).then_some(*node)
             });
             announced.extend(futures::future::join_all(asked).await.into_iter().flatten());
@@ -334,33 +305,32 @@ impl Cluster {
         }
     }
 
-    /// The nodes that held the position that this node must reach may be gone for good, leaving nobody able to lead. It
-    /// then continues as if no node had known. Returns since when it has been stuck.
-    async fn check_required_position(&self, since: Option<Instant>) -> Option<Instant> {
-        if self.rejoin.guard.reaches(self.consensus.wal.last()) {
+    /// Lets this node stand once its log has reached the required position, or gives that position up.
+    async fn check_required_position(&self, handshake: &mut Handshake) {
+        let last = self.consensus.wal.last();
+        if self.rejoin.guard.reaches(last) {
             self.entered();
         }
+
         // Catching up may take long, and there is no lease before it ends.
-        if !self.rejoin.guard.lags(self.consensus.wal.last()) || self.liveness.elections.hears_leader() {
-            return None;
+        let lags_without_leader = self.rejoin.guard.lags(last) && !self.liveness.elections.hears_leader();
+        if !handshake.is_stranded(clock::since_boot(), lags_without_leader) {
+            return;
         }
-        let since = since.unwrap_or_else(Instant::now);
-        if since.elapsed() < UNKNOWN_MAX {
-            return Some(since);
-        }
+
         let rejoin_quorum = RejoinQuorum::from_membership(self.node_id(), &self.consensus.membership());
-        let (_, heard) = self.ask_to_enter(&rejoin_quorum, &mut ReportedHoldings::new(), false).await;
-        if !rejoin_quorum.is_enough(&heard.welcomed) {
-            // This node may be the one that is cut off.
-            return None;
+        let round = self.ask_to_enter(&rejoin_quorum, false).await;
+        match handshake.give_up_reach(&self.local_view(&rejoin_quorum), &round) {
+            Ok(terms) => {
+                if self.enter(&rejoin_quorum, &round, terms).await {
+                    self.entered();
+                }
+            }
+            Err(wait) => tracing::error!(
+                advice = way_out(&wait),
+                "the member with the newest log is gone; start it, or restart this node"
+            ),
         }
-        if self.demand_floor_with(&rejoin_quorum, &heard).await {
-            tracing::error!("the member with the newest log is gone: validators sign from the next epoch on");
-            self.consensus.enter_branch_term().await;
-            self.rejoin.guard.open(None);
-            return None;
-        }
-        Some(since)
     }
 
     /// Called once the rejoin guard is open.

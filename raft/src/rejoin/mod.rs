@@ -22,8 +22,8 @@ pub mod handshake;
 pub mod incarnations;
 pub mod positions;
 pub mod quorum;
-pub mod round;
 pub mod single_node;
+mod wait_reason;
 pub mod watch_voters;
 
 use crate::rejoin::acked::AckedPositions;

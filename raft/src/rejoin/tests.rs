@@ -1,4 +1,4 @@
-use super::acked::{AckedPositions, Behind, noted};
+use super::acked::{AckedPositions, noted};
 use super::guard::{AcceptRestartError, RejoinGuard};
 use super::quorum::RejoinQuorum;
 use crate::consensus::raft_types::{self, Entry, StoredMembership};
@@ -86,57 +86,6 @@ fn a_membership_and_positions_that_are_not_applied_yet_count() {
     assert_eq!(rejoin_quorum.noted(), &positions);
     let acked = AckedPositions::new(rejoin_quorum.noted().clone());
     assert!(acked.behind(2, None, 1).holds(at(1, 0), 1) && !acked.behind(2, None, 1).holds(at(1, 1), 1));
-}
-
-#[test]
-fn a_floor_is_what_was_acknowledged_as_far_as_it_was_committed() {
-    let acked = AckedPositions::default();
-    assert_eq!(acked.behind(2, None, 0), Behind { floor: None, term: 0 });
-    acked.acknowledged(2, 3, at(3, 20), at(3, 10));
-    assert_eq!(acked.committed(2), at(3, 10), "the rest may lawfully vanish");
-    acked.acknowledged(2, 3, at(3, 20), at(3, 30));
-    assert_eq!(acked.committed(2), at(3, 20), "more was agreed, but not with it");
-    acked.acknowledged(2, 3, at(3, 15), at(3, 40));
-    assert_eq!(acked.committed(2), at(3, 20), "an answer that was overtaken lowers nothing");
-}
-
-#[test]
-fn what_a_deposed_leader_matched_is_no_floor() {
-    let acked = AckedPositions::default();
-    // Entry 20 of term 3 was matched; meanwhile a leader of term 4 has agreed on another one.
-    acked.acknowledged(2, 3, at(3, 20), at(4, 25));
-    assert_eq!(acked.committed(2), None);
-    // A vote of term 4: what followed term 3 may have been truncated.
-    assert_eq!(acked.behind(2, None, 4).floor, None);
-}
-
-#[test]
-fn in_the_term_in_which_it_followed_not_an_entry_may_be_missing() {
-    let acked = AckedPositions::default();
-    acked.acknowledged(2, 3, at(3, 20), at(3, 10));
-    assert!(acked.behind(2, None, 3).holds(at(3, 19), 3), "uncommitted, but nobody else can have taken it");
-    assert!(!acked.behind(2, None, 3).holds(at(3, 20), 3));
-    assert!(!acked.behind(2, None, 4).holds(at(3, 10), 4), "a later leader may have");
-    assert!(acked.behind(2, None, 4).holds(at(3, 9), 4), "but not below what was agreed");
-}
-
-#[test]
-fn a_vote_that_was_given_must_still_be_there() {
-    let acked = AckedPositions::default();
-    acked.acknowledged(2, 3, at(3, 20), at(3, 20));
-    acked.voted(2, 7);
-    assert!(acked.behind(2, None, 6).holds(at(3, 20), 6));
-    assert!(acked.behind(2, None, 3).holds(at(3, 20), 3));
-    assert!(!acked.behind(2, None, 7).holds(at(3, 20), 7));
-}
-
-#[test]
-fn what_was_noted_in_the_state_is_a_floor_too() {
-    let acked = AckedPositions::default();
-    let behind = acked.behind(2, at(3, 20).map(noted), 5);
-    assert!(behind.holds(at(3, 19), 5) && behind.holds(None, 5) && !behind.holds(at(3, 20), 5));
-    acked.acknowledged(2, 5, at(5, 25), at(5, 25));
-    assert_eq!(acked.behind(2, at(3, 20).map(noted), 5).floor, at(5, 25), "the higher one");
 }
 
 #[test]

@@ -6,9 +6,10 @@ use crate::election::messages::PreVote;
 use crate::peer::error::CallError;
 use crate::peer::latency::Work;
 use crate::peer::wire;
-use crate::rejoin::completeness::{LOOKS_PER_LEASE, VoterState};
+use crate::rejoin::completeness::{LOOKS_PER_LEASE, voter_state};
 use crate::rejoin::incarnations::BootRefusal;
 use crate::types::Member;
+use consigner_safety::admission::completeness::VoterState;
 use http::StatusCode;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -44,7 +45,7 @@ impl Cluster {
         let deadline = self.peers.links.latencies.time_limit(node, Work::None, least).min(least * 2);
         let answered: Result<PreVote, _> = self.peers.links.call((node, member), wire::PRE_VOTE, &(), deadline).await;
         match answered {
-            Ok(answer) => VoterState::of(node, &answer, &self.rejoin.acked),
+            Ok(answer) => voter_state(node, &answer, &self.rejoin.acked),
             Err(error) if error.is_refused() => VoterState::Closed,
             Err(CallError::Refused { status: StatusCode::SERVICE_UNAVAILABLE, .. })
             | Err(CallError::Stranger { source: BootRefusal::NotLetIn { .. }, .. }) => VoterState::Starting,

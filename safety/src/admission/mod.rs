@@ -3,6 +3,10 @@
 //! A disk that was rolled back looks like one that was merely stopped at that moment. Only other nodes can tell, and
 //! only those that were neither down nor rolled back themselves.
 
+pub mod acked;
+pub mod completeness;
+pub mod handshake;
+
 use crate::primitives::LogPosition;
 use crate::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +18,7 @@ pub struct Holdings {
     pub last: Option<LogPosition>,
     /// Whether it has run without a break and holds every record that was agreed.
     pub is_complete: bool,
-    /// Whether records may be lost, and the histories are not raised yet.
+    /// Whether records may be lost, and the floor is not set yet.
     pub is_floor_due: bool,
     /// Whether it runs `3fdeff2`, which cannot set a floor and reports only whether it is complete.
     pub is_legacy: bool,

@@ -15,6 +15,7 @@ use crate::rejoin::acked::AckedPositions;
 use crate::rejoin::completeness::Completeness;
 use crate::rejoin::guard::RejoinGuard;
 use consigner_rules::{SignIntent, Verdict};
+use consigner_safety::admission::handshake::Handshake;
 use consigner_storage::Boot;
 use std::collections::BTreeSet;
 use std::rc::Rc;
@@ -92,6 +93,7 @@ pub struct Node {
     pub acked: AckedPositions,
     pub appends: Appends,
     pub lease: Rc<Lease>,
+    pub handshake: Handshake,
     pub rejoin: Rejoin,
     pub signing: Signing,
     pub outputs: Vec<Output>,
@@ -133,6 +135,7 @@ impl Node {
             acked: AckedPositions::default(),
             appends: Appends::default(),
             lease: Rc::new(Lease::new(X)),
+            handshake: Handshake::new(id, false),
             rejoin: Rejoin::default(),
             signing: Signing::new(),
             outputs: Vec::new(),

@@ -8,12 +8,13 @@ use super::node::{Event, IDS, Node, Output};
 use crate::clock::Instant;
 use crate::election::messages::Now;
 use crate::peer::wire::Hello;
-use crate::rejoin::acked::Behind;
-use crate::rejoin::completeness::{LOOKS_PER_LEASE, VoterState};
-use crate::rejoin::handshake::{ANNOUNCE_EVERY, PAUSE_MAX, PAUSE_MIN};
+use crate::rejoin::completeness::{LOOKS_PER_LEASE, voter_state};
+use crate::rejoin::handshake::{ANNOUNCE_EVERY, HELLO_DEADLINE, PAUSE_MAX, PAUSE_MIN};
 use crate::rejoin::incarnations::is_news;
-use crate::rejoin::round::{HELLO_DEADLINE, HelloAnswer, ReportedHoldings, Round, judge_behind, sum_up};
-use consigner_safety::admission::{Admission, Holdings, judge};
+use consigner_safety::admission::Holdings;
+use consigner_safety::admission::acked::Behind;
+use consigner_safety::admission::completeness::VoterState;
+use consigner_safety::admission::handshake::{Action, Answer, LocalView, Round, Terms};
 use consigner_storage::Boot;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -28,7 +29,6 @@ pub struct Greeting {
 /// A round of hellos before the rejoin guard opens.
 struct Asking {
     asked: Now,
-    register: bool,
     unanswered: BTreeSet<u64>,
     round: Round,
 }
@@ -37,9 +37,6 @@ struct Asking {
 pub struct Rejoin {
     asking: Option<Asking>,
     pause: Duration,
-    said: ReportedHoldings,
-    /// Who gave no answer in the last round.
-    silent: BTreeSet<u64>,
     /// Who has welcomed this start since the rejoin guard opened.
     told: BTreeSet<u64>,
     /// When the running poll of the voters began, and what it has shown.
@@ -59,7 +56,7 @@ impl Node {
         if self.entry.is_open() {
             return self.after(ANNOUNCE_EVERY, Event::Hello);
         }
-        self.rejoin.asking = Some(Asking { asked: self.now, register, unanswered, round: Round::default() });
+        self.rejoin.asking = Some(Asking { asked: self.now, unanswered, round: Round::default() });
         self.after(HELLO_DEADLINE + self.pace * 2, Event::HelloOver(self.now));
     }
 
@@ -77,23 +74,25 @@ impl Node {
     }
 
     pub fn greeted(&mut self, call: &Call, hello: &Hello, reply: Reply) {
-        let mut answer = HelloAnswer::Silent(String::new());
+        let mut answer = Answer::Silent(String::new());
+        let mut holdings = None;
         if let Reply::Greeting(greeting) = reply {
-            self.rejoin.said.insert(call.to, (Instant::now(), greeting.holdings));
-            let disk = (self.disk.last(), self.disk.vote);
+            holdings = Some((call.to, greeting.holdings));
+            let vote = (self.disk.term(), self.disk.vote.leader_id.node_id);
             answer = match greeting.welcome {
                 Ok(boots) => self.learn(boots),
-                Err(behind) => judge_behind((call.to, behind), hello.term, disk, String::new()),
+                Err(behind) => behind.judge(call.to, hello.term, self.disk.last(), vote, String::new()),
             };
         }
         match (answer, &mut self.rejoin.asking) {
-            (HelloAnswer::Expelled, _) => self.stop(format!("node {} says that its disk is behind", call.to)),
-            (HelloAnswer::Welcome, None) if hello.register && self.entry.is_open() => {
+            (Answer::Expelled, _) => self.stop(format!("node {} says that its disk is behind", call.to)),
+            (Answer::Welcome, None) if hello.register && self.entry.is_open() => {
                 self.rejoin.told.insert(call.to);
             }
             (answer, Some(asking)) if asking.asked == call.asked && asking.unanswered.contains(&call.to) => {
                 asking.unanswered.remove(&call.to);
-                asking.round.take(call.to, answer);
+                asking.round.add(call.to, answer);
+                asking.round.holdings.extend(holdings);
                 if asking.unanswered.is_empty() {
                     self.end_hello(call.asked);
                 }
@@ -102,37 +101,50 @@ impl Node {
         }
     }
 
-    fn learn(&mut self, boots: [Option<Boot>; IDS]) -> HelloAnswer {
+    fn learn(&mut self, boots: [Option<Boot>; IDS]) -> Answer {
         for node in self.others() {
             let (told, known) = (boots[node as usize], &mut self.disk.boots[node as usize]);
             if told.is_some_and(|told| is_news(node, &told, known.as_ref())) {
                 *known = told;
             }
         }
-        HelloAnswer::Welcome
+        Answer::Welcome
     }
 
     pub fn end_hello(&mut self, asked: Now) {
         let Some(asking) = self.rejoin.asking.take_if(|asking| asking.asked == asked) else { return };
-        let heard = sum_up(&self.entry, &asking.round, &mut self.rejoin.said);
-        let silent: BTreeSet<u64> = asking.round.silent.into_keys().chain(asking.unanswered).collect();
-        let is_asked_twice = silent.is_subset(&self.rejoin.silent);
-        self.rejoin.silent = silent;
-        match judge(&self.voters, self.id, &heard) {
-            Admission::Enter { reach } if asking.register => {
-                if self.disk.last() >= reach {
-                    self.completeness.complete(Instant::now());
-                }
-                self.entry.open(reach);
-                self.outputs.push(Output::Told(format!("is let in by {:?}", heard.welcomed)));
+        let mut round = asking.round;
+        for node in asking.unanswered {
+            round.add(node, Answer::Silent(String::new()));
+        }
+        let local = LocalView {
+            now: self.now,
+            voters: self.voters.clone(),
+            last: self.disk.last(),
+            is_floor_due: false,
+            has_genesis_time: false,
+            hellos: self.entry.heard(),
+        };
+
+        match self.handshake.step(&local, &round) {
+            Action::Enter(terms) => {
+                self.enter(&terms);
                 self.say_hello(true);
             }
-            Admission::Enter { .. } if is_asked_twice => self.say_hello(true),
-            Admission::Enter { .. } | Admission::Wait | Admission::Unknown => {
+            Action::Register => self.say_hello(true),
+            Action::Wait(_) => {
                 self.rejoin.pause = (self.rejoin.pause * 2).clamp(PAUSE_MIN, PAUSE_MAX);
                 self.after(self.rejoin.pause, Event::Hello);
             }
         }
+    }
+
+    fn enter(&mut self, terms: &Terms) {
+        self.outputs.push(Output::Told(format!("enters on {terms:?}")));
+        if terms.is_complete {
+            self.completeness.complete(Instant::now());
+        }
+        self.entry.open(terms.reach);
     }
 
     /// Ends one look and begins the next.
@@ -152,7 +164,7 @@ impl Node {
 
     pub fn sighted(&mut self, call: &Call, reply: &Reply) {
         let voter_state = match reply {
-            Reply::PreVote(answer) => VoterState::of(call.to, answer, &self.acked),
+            Reply::PreVote(answer) => voter_state(call.to, answer, &self.acked),
             Reply::Closed => VoterState::Closed,
             _ => VoterState::Refused,
         };

@@ -1,0 +1,60 @@
+//! Tells the operator why a node that has started takes no part yet.
+
+use consigner_safety::admission::handshake::{Round, Wait};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Who has answered what, and how the wait ends.
+pub fn wait_reason(round: &Round, wait: &Wait) -> String {
+    let welcomed = if round.welcomed.is_empty() { "none".to_owned() } else { list(&round.welcomed) };
+    let mut parts =
+        vec![format!("this node has started and waits until enough members vouch for its disk (so far: {welcomed})")];
+
+    parts.extend(reasons("not admitted yet by", &round.held_back));
+    parts.extend(reasons("no answer from", &round.silent));
+    if let Some(way_out) = way_out(wait) {
+        parts.push(format!("none of the members that answer can know whether records are lost: {way_out}"));
+    }
+    parts.join("; ")
+}
+
+/// How a wait for a floor ends.
+pub fn way_out(wait: &Wait) -> Option<String> {
+    const MANUALLY: &str =
+        "start the silent members or, if no disk was restored, run `consigner cluster accept-restart`";
+
+    Some(match wait {
+        Wait::Members => return None,
+        Wait::Countdown(left) => format!(
+            "it continues in {} s, and validators sign from the next epoch on; start the silent members to end the wait",
+            left.as_secs()
+        ),
+        Wait::Clocks(nodes) => {
+            format!("its clock differs from that of node {}: set the clocks, or start the silent members", list(nodes))
+        }
+        Wait::Upgrade => format!("a floor needs a quorum of upgraded members; {MANUALLY}"),
+        Wait::GenesisTime => format!("a floor needs genesis-time; {MANUALLY}"),
+    })
+}
+
+fn list(nodes: &BTreeSet<u64>) -> String {
+    nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}
+
+fn reasons(heading: &str, nodes: &BTreeMap<u64, String>) -> Option<String> {
+    let reasons: Vec<_> = nodes.iter().map(|(node, reason)| format!("node {node}: {reason}")).collect();
+    (!reasons.is_empty()).then(|| format!("{heading} {}", reasons.join("; ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_wait_that_does_not_end_by_itself_names_its_way_out() {
+        let reason = |wait| wait_reason(&Round::default(), &wait);
+
+        assert!(reason(Wait::Clocks([3].into())).contains("node 3: set the clocks"));
+        assert!(reason(Wait::GenesisTime).contains("genesis-time"));
+        assert!(reason(Wait::Upgrade).contains("accept-restart"));
+    }
+}

@@ -1,0 +1,166 @@
+//! What a peer has acknowledged. A disk that holds less was rolled back.
+
+use super::handshake::Answer;
+use crate::primitives::LogPosition;
+
+/// What one peer acknowledged to this process.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub struct Acked {
+    /// The newest committed position on its disk.
+    pub committed: Option<LogPosition>,
+    /// The newest term in which it gave this node a vote or followed it: stored on its disk before it answered.
+    term: u64,
+    /// The newest position that it acknowledged in that term, committed or not.
+    in_term: Option<LogPosition>,
+}
+
+impl Acked {
+    /// The peer gave this node its vote.
+    pub const fn voted(&mut self, term: u64) {
+        if term > self.term {
+            self.term = term;
+            self.in_term = None;
+        }
+    }
+
+    /// The peer holds this node's log up to `matched`. This node leads in `term`, and has committed up to `committed`.
+    pub fn acknowledged(&mut self, term: u64, matched: Option<LogPosition>, committed: Option<LogPosition>) {
+        self.voted(term);
+        if term == self.term {
+            self.in_term = self.in_term.max(matched);
+        }
+
+        // A committed position of a later term means that this node was deposed; the matched entries may be gone.
+        let Some(committed) = committed.filter(|committed| committed.term <= term) else { return };
+        // Both are in the leader's own log, so the lower index is the earlier position.
+        let floor = matched.map(|matched| if matched.index <= committed.index { matched } else { committed });
+        self.committed = self.committed.max(floor);
+    }
+
+    /// What the peer acknowledged to this node as the leader of this term.
+    pub fn matched(&self, term: u64) -> Option<LogPosition> {
+        self.in_term.filter(|_| self.term == term)
+    }
+
+    /// What the peer's disk must hold if its vote is of `term`. `noted` is its position in the replicated state.
+    ///
+    /// In the newest term in which the peer followed this node, only this node could have truncated its log. So if its
+    /// vote is still of that term, its log must reach the exact entry that it acknowledged.
+    pub fn behind(&self, noted: Option<LogPosition>, term: u64) -> Behind {
+        Behind { floor: self.committed.max(noted).max(self.matched(term)), term: self.term }
+    }
+}
+
+/// The least that a disk must hold.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub struct Behind {
+    /// Its log must reach this.
+    pub floor: Option<LogPosition>,
+    /// Its vote must be of this term, at least.
+    pub term: u64,
+}
+
+impl Behind {
+    /// Whether a disk at this position and term is behind.
+    pub fn holds(&self, last: Option<LogPosition>, term: u64) -> bool {
+        last < self.floor || term < self.term
+    }
+
+    /// Judges this claim of `peer` about a hello that was sent in `term_asked`. The hello may have been overtaken, so the
+    /// disk's current state decides: the end of its log, and the term and candidate of its vote.
+    pub fn judge(
+        &self,
+        peer: u64,
+        term_asked: u64,
+        last: Option<LogPosition>,
+        vote: (u64, u64),
+        reason: String,
+    ) -> Answer {
+        let (term, candidate) = vote;
+        if term > term_asked {
+            // Another leader may have legitimately truncated what was acknowledged in that term.
+            return Answer::HeldBack(reason);
+        }
+
+        // Two nodes can lead in one term, one after the other. The second may have legitimately truncated what this node
+        // acknowledged to the first.
+        if self.floor.is_some_and(|floor| (floor.term, floor.node) == (term, peer)) && candidate > peer {
+            return Answer::Silent(reason);
+        }
+
+        if self.holds(last, term) { Answer::Expelled } else { Answer::HeldBack(reason) }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn at(term: u64, index: u64) -> Option<LogPosition> {
+        Some(LogPosition { term, node: 1, index })
+    }
+
+    #[test]
+    fn a_floor_is_what_was_acknowledged_as_far_as_it_was_committed() {
+        let mut acked = Acked::default();
+        assert_eq!(acked.behind(None, 0), Behind { floor: None, term: 0 });
+        acked.acknowledged(3, at(3, 20), at(3, 10));
+        assert_eq!(acked.committed, at(3, 10), "the rest may lawfully vanish");
+        acked.acknowledged(3, at(3, 20), at(3, 30));
+        assert_eq!(acked.committed, at(3, 20), "more was agreed, but not with it");
+        acked.acknowledged(3, at(3, 15), at(3, 40));
+        assert_eq!(acked.committed, at(3, 20), "an answer that was overtaken lowers nothing");
+    }
+
+    #[test]
+    fn what_a_deposed_leader_matched_is_no_floor() {
+        let mut acked = Acked::default();
+        // Entry 20 of term 3 was matched; meanwhile a leader of term 4 has agreed on another one.
+        acked.acknowledged(3, at(3, 20), at(4, 25));
+        assert_eq!(acked.committed, None);
+        // A vote of term 4: what followed term 3 may have been truncated.
+        assert_eq!(acked.behind(None, 4).floor, None);
+    }
+
+    #[test]
+    fn in_the_term_in_which_it_followed_not_an_entry_may_be_missing() {
+        let mut acked = Acked::default();
+        acked.acknowledged(3, at(3, 20), at(3, 10));
+        acked.voted(3);
+        assert!(acked.behind(None, 3).holds(at(3, 19), 3), "uncommitted, but nobody else can have taken it");
+        assert!(!acked.behind(None, 3).holds(at(3, 20), 3));
+        assert!(!acked.behind(None, 4).holds(at(3, 10), 4), "a later leader may have");
+        assert!(acked.behind(None, 4).holds(at(3, 9), 4), "but not below what was agreed");
+    }
+
+    #[test]
+    fn a_vote_that_was_given_must_still_be_there() {
+        let mut acked = Acked::default();
+        acked.acknowledged(3, at(3, 20), at(3, 20));
+        acked.voted(7);
+        assert!(acked.behind(None, 6).holds(at(3, 20), 6));
+        assert!(acked.behind(None, 3).holds(at(3, 20), 3));
+        assert!(!acked.behind(None, 7).holds(at(3, 20), 7));
+    }
+
+    #[test]
+    fn what_was_noted_in_the_state_is_a_floor_too() {
+        let mut acked = Acked::default();
+        let behind = acked.behind(at(3, 20), 5);
+        assert!(behind.holds(at(3, 19), 5) && behind.holds(None, 5) && !behind.holds(at(3, 20), 5));
+        acked.acknowledged(5, at(5, 25), at(5, 25));
+        assert_eq!(acked.behind(at(3, 20), 5).floor, at(5, 25), "the higher one");
+    }
+
+    #[test]
+    fn a_node_stops_only_if_no_other_leader_can_have_truncated_its_log() {
+        let claim = Behind { floor: at(3, 20), term: 3 };
+        let judge = |peer, last, vote| claim.judge(peer, 3, last, vote, String::new());
+
+        assert_eq!(judge(1, at(3, 19), (3, 1)), Answer::Expelled);
+        assert_eq!(judge(2, at(3, 19), (3, 3)), Answer::Expelled);
+        assert_eq!(judge(1, at(3, 20), (3, 1)), Answer::HeldBack(String::new()));
+        assert_eq!(judge(1, at(3, 19), (4, 1)), Answer::HeldBack(String::new()));
+        assert_eq!(judge(1, at(3, 19), (3, 2)), Answer::Silent(String::new()));
+    }
+}

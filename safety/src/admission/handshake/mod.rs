@@ -1,0 +1,255 @@
+//! The handshake of a node that has started. The caller asks its peers, passes their answers to [`Handshake::step`], and
+//! does what that returns.
+//!
+//! The first round only asks, so that a copy that one member refuses replaces the original nowhere. Members store the
+//! start in a second round. No leader is needed.
+
+#[cfg(test)]
+mod tests;
+
+use super::{Admission, Holdings, Responses, is_quorum_with, judge};
+use crate::primitives::LogPosition;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+/// How long a quorum that cannot know whether it holds every record waits for the others. A validator loses at most
+/// this time plus the rest of an epoch.
+pub const UNKNOWN_MAX: Duration = Duration::from_secs(30);
+
+/// A floor that is due is computed this far ahead of the clock. Nodes whose clocks differ by more set none together.
+pub const FLOOR_MARGIN_MS: u64 = 12_000;
+
+/// How long a silent member's last report stays valid. Later it may have taken part in what this node did not see.
+const REPORT_MAX: Duration = Duration::from_secs(10);
+
+/// How far apart the clocks of members that kept running may seem, the time of a call included.
+const RUNNING_CLOCKS_APART_MS: u64 = 2_600;
+
+/// What one member answered.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Answer {
+    /// It admits, or would admit, this node.
+    Welcome,
+    /// It answers, but does not admit this node yet.
+    HeldBack(String),
+    /// No answer, or one that does not count.
+    Silent(String),
+    /// This node must stop.
+    Expelled,
+}
+
+/// The answers of all other members.
+#[derive(Debug, Default)]
+pub struct Round {
+    /// The members that admit, or would admit, this node.
+    pub welcomed: BTreeSet<u64>,
+    /// The members that did not answer, with reasons.
+    pub silent: BTreeMap<u64, String>,
+    /// The members that do not admit it yet, with reasons.
+    pub held_back: BTreeMap<u64, String>,
+    /// Whether this node must stop.
+    pub is_expelled: bool,
+    /// What the members reported about their disks.
+    pub holdings: BTreeMap<u64, Holdings>,
+}
+
+impl Round {
+    /// Adds one member's answer.
+    pub fn add(&mut self, node: u64, answer: Answer) {
+        match answer {
+            Answer::Welcome => drop(self.welcomed.insert(node)),
+            Answer::HeldBack(reason) => drop(self.held_back.insert(node, reason)),
+            Answer::Silent(reason) => drop(self.silent.insert(node, reason)),
+            Answer::Expelled => self.is_expelled = true,
+        }
+    }
+}
+
+/// What the node knows without asking. Times are readings of its monotonic clock.
+#[derive(Debug, Default)]
+pub struct LocalView {
+    /// The time.
+    pub now: Duration,
+    /// Two sets while the membership changes.
+    pub voters: Vec<BTreeSet<u64>>,
+    /// The end of its log.
+    pub last: Option<LogPosition>,
+    /// Whether it has promised a floor that is not set yet.
+    pub is_floor_due: bool,
+    /// Whether it can compute a floor.
+    pub has_genesis_time: bool,
+    /// When each member last asked to be admitted, and where its log ended.
+    pub hellos: BTreeMap<u64, (Duration, Option<LogPosition>)>,
+}
+
+/// What to do after a round.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Action {
+    /// Ask again after a pause.
+    Wait(Wait),
+    /// Ask again now, and have the members store this start.
+    Register,
+    /// Take part.
+    Enter(Terms),
+}
+
+/// What a node waits for.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Wait {
+    /// More members must answer, or stop objecting.
+    Members,
+    /// Records may be lost. After this time it goes on with a floor.
+    Countdown(Duration),
+    /// A floor is needed, but the clocks of these members are too far from this node's.
+    Clocks(BTreeSet<u64>),
+    /// A floor is needed, but too few members run a version that can set one.
+    Upgrade,
+    /// A floor is needed, but the node cannot compute one.
+    GenesisTime,
+}
+
+/// The terms on which a node takes part.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct Terms {
+    /// If set, the node must first store a floor as due on its own disk and with a quorum out of these members. Any of
+    /// them may lead, even one that never restarted.
+    pub floor_with: Option<BTreeSet<u64>>,
+    /// Whether it must take a [`branch_term`](crate::lineage::branch_term), because an absent voter may hold more.
+    pub starts_branch: bool,
+    /// See [`Admission::Enter`].
+    pub reach: Option<LogPosition>,
+    /// Whether nobody holds more, so that the next node to start may rely on this disk.
+    pub is_complete: bool,
+}
+
+/// The state of one start.
+#[derive(Debug, Default)]
+pub struct Handshake {
+    me: u64,
+    was_floor_due: bool,
+    is_registering: bool,
+    /// Each member's last report, and its time.
+    reports: BTreeMap<u64, (Duration, Holdings)>,
+    /// Who gave no answer in the last round.
+    silent: BTreeSet<u64>,
+    /// The first and the latest round with the result [`Admission::Unknown`].
+    unknown: Option<(Duration, Duration)>,
+    stranded_since: Option<Duration>,
+}
+
+impl Handshake {
+    /// For node `me`, whose previous start may have left a floor due.
+    pub fn new(me: u64, was_floor_due: bool) -> Self {
+        Self { me, was_floor_due, ..Self::default() }
+    }
+
+    /// Takes a round of a node that takes no part yet.
+    pub fn step(&mut self, local: &LocalView, round: &Round) -> Action {
+        let is_registered = std::mem::take(&mut self.is_registering);
+        // A slow member may be the one that objects, so it is asked twice before this start is stored anywhere.
+        let is_asked_twice = round.silent.keys().all(|node| self.silent.contains(node));
+        self.silent = round.silent.keys().copied().collect();
+
+        match self.terms(local, round) {
+            Ok(terms) if is_registered => Action::Enter(terms),
+            Ok(_) if is_asked_twice => {
+                self.is_registering = true;
+                Action::Register
+            }
+            Ok(_) => Action::Wait(Wait::Members),
+            Err(wait) => Action::Wait(wait),
+        }
+    }
+
+    /// Whether a node that takes part has been short of [`Terms::reach`], with no leader to catch up from, for too long.
+    /// The nodes that held that position may be gone for good. If so, it must ask a round for [`Self::give_up_reach`].
+    pub fn is_stranded(&mut self, now: Duration, lags_without_leader: bool) -> bool {
+        self.stranded_since = lags_without_leader.then(|| self.stranded_since.unwrap_or(now));
+        self.stranded_since.is_some_and(|since| now.saturating_sub(since) >= UNKNOWN_MAX)
+    }
+
+    /// The terms on which a stranded node continues as if no node had known more.
+    pub fn give_up_reach(&mut self, local: &LocalView, round: &Round) -> Result<Terms, Wait> {
+        if !is_quorum_with(&local.voters, self.me, &round.welcomed) {
+            // This node may be the one that is cut off.
+            self.stranded_since = None;
+            return Err(Wait::Members);
+        }
+
+        let responses = self.responses(local, round);
+        self.branch(local, &responses)
+    }
+
+    fn terms(&mut self, local: &LocalView, round: &Round) -> Result<Terms, Wait> {
+        let responses = self.responses(local, round);
+        // A few lost answers do not restart the countdown.
+        self.unknown.take_if(|(_, latest)| local.now.saturating_sub(*latest) >= REPORT_MAX);
+
+        match judge(&local.voters, self.me, &responses) {
+            Admission::Wait => Err(Wait::Members),
+            Admission::Enter { reach } => {
+                // A node that relies on a disk with a due floor needs the floor too. If only this node has one due, and
+                // others held every record throughout, that floor is in the past and stays unchanged.
+                let needs_floor = responses.holdings.values().any(|peer| peer.is_floor_due)
+                    || (local.is_floor_due && !responses.is_nothing_lost());
+                let floor_with = needs_floor.then(|| self.floor_quorum(local, &responses)).transpose()?;
+                Ok(Terms { floor_with, starts_branch: false, reach, is_complete: local.last >= reach })
+            }
+            Admission::Unknown => {
+                let since = self.unknown.map_or(local.now, |(since, _)| since);
+                self.unknown = Some((since, local.now));
+                let terms = self.branch(local, &responses)?;
+
+                let left = (since + UNKNOWN_MAX).saturating_sub(local.now);
+                let has_peer_waited = local.is_floor_due && !self.was_floor_due;
+                if left.is_zero() || has_peer_waited { Ok(terms) } else { Err(Wait::Countdown(left)) }
+            }
+        }
+    }
+
+    fn branch(&self, local: &LocalView, responses: &Responses) -> Result<Terms, Wait> {
+        Ok(Terms { floor_with: Some(self.floor_quorum(local, responses)?), starts_branch: true, ..Terms::default() })
+    }
+
+    /// The members that can set a floor with this node. A wrong clock would make it too low, or silence all validators
+    /// for days, so its member counts as absent.
+    fn floor_quorum(&self, local: &LocalView, responses: &Responses) -> Result<BTreeSet<u64>, Wait> {
+        let mut able = BTreeSet::new();
+        let mut apart = BTreeSet::new();
+        for (node, peer) in responses.holdings.iter().filter(|(node, _)| responses.welcomed.contains(node)) {
+            if peer.ahead_ms.unsigned_abs() > FLOOR_MARGIN_MS {
+                apart.insert(*node);
+            } else if !peer.is_legacy {
+                able.insert(*node);
+            }
+        }
+
+        if !is_quorum_with(&local.voters, self.me, &able) {
+            return Err(if apart.is_empty() { Wait::Upgrade } else { Wait::Clocks(apart) });
+        }
+        if local.has_genesis_time { Ok(able) } else { Err(Wait::GenesisTime) }
+    }
+
+    /// Combines a round with recent reports.
+    fn responses(&mut self, local: &LocalView, round: &Round) -> Responses {
+        self.reports.extend(round.holdings.iter().map(|(node, holdings)| (*node, (local.now, *holdings))));
+        // A member that asked and was refused may be gone by now, but its disk's position is still known.
+        for (node, (at, last)) in &local.hellos {
+            self.reports.entry(*node).or_insert((*at, Holdings { last: *last, ..Holdings::default() }));
+        }
+        self.reports.retain(|_, (at, _)| local.now.saturating_sub(*at) < REPORT_MAX);
+
+        let mut holdings = BTreeMap::new();
+        for (node, (_, report)) in &self.reports {
+            // A member whose clock is far off may have been rolled back, and cannot know what happened since. But if
+            // another member's clock agrees with it, this node's clock is the wrong one.
+            let others = self.reports.iter().filter(|(other, _)| *other != node).map(|(_, (_, other))| other.ahead_ms);
+            let is_confirmed =
+                others.chain([0]).any(|other| other.abs_diff(report.ahead_ms) <= RUNNING_CLOCKS_APART_MS);
+            holdings.insert(*node, Holdings { is_complete: report.is_complete && is_confirmed, ..*report });
+        }
+
+        let is_refused = round.is_expelled || !round.held_back.is_empty();
+        Responses { welcomed: round.welcomed.clone(), is_refused, holdings }
+    }
+}
