@@ -196,7 +196,7 @@ fn without_a_quorum_nobody_stands_and_it_heals_within_a_second() {
 fn the_longer_log_stands_and_the_others_defer_to_it_once() {
     let (mut sim, leader, others) = led(5);
     let best = others[0];
-    sim.nodes.get_mut(&best).unwrap().disk.write(Vec::new());
+    sim.nodes.get_mut(&best).unwrap().write(Vec::new());
     sim.kill(leader);
     sim.until_led(&others);
     assert_eq!((sim.leader_of(&others), sim.stood.len()), (Some(best), 1), "{:?}", sim.stood);
@@ -215,7 +215,7 @@ fn the_longer_log_stands_and_the_others_defer_to_it_once() {
 fn a_shorter_log_that_cannot_win_never_stands() {
     let (mut sim, leader, others) = led(3);
     let (short, long) = (others[0], others[1]);
-    sim.nodes.get_mut(&long).unwrap().disk.write(Vec::new());
+    sim.nodes.get_mut(&long).unwrap().write(Vec::new());
     // The one with the longer log may not campaign: nobody can win.
     sim.nodes.get_mut(&long).unwrap().driver.step(sim.now, Input::Retire);
     sim.kill(leader);

@@ -177,7 +177,7 @@ impl RejoinGuard {
     }
 
     /// Whether this node's log, which ends at `last`, has just reached the required position. True only once.
-    pub(super) fn reaches(&self, last: Option<LogPosition>) -> bool {
+    pub fn reaches(&self, last: Option<LogPosition>) -> bool {
         let mut waiting = self.lock();
         let is_there = waiting.reach.is_some_and(|reach| last >= Some(reach));
         if is_there {

@@ -12,6 +12,7 @@ use crate::peer::wire::{self, Hello, Pong, Voted};
 use crate::rejoin::handshake::HELLO_DEADLINE;
 use crate::rejoin::incarnations::{self, BootOrder, BootRefusal, is_put_back};
 use consigner_rules::{SignIntent, Verdict};
+use consigner_safety::witness::Report;
 use consigner_storage::{Boot, LogPosition};
 use std::rc::Rc;
 use std::time::Duration;
@@ -73,6 +74,8 @@ pub struct Header {
     pub sequence: u64,
     /// The newest call of the receiver that the sender has seen.
     seen: Option<(Boot, u64)>,
+    report: Report,
+    log_term: u64,
 }
 
 /// Returned with its reply, so that no task has to wait for one.
@@ -105,8 +108,14 @@ impl Node {
         self.outputs.push(Output::Send(call.from, Some(call.process), Event::Reply(call, header, reply)));
     }
 
-    fn header(&self, to: u64) -> Header {
-        Header { boot: self.disk.boot, sequence: self.sequence, seen: self.peers[to as usize].seen }
+    fn header(&mut self, to: u64) -> Header {
+        Header {
+            boot: self.disk.boot,
+            sequence: self.sequence,
+            seen: self.peers[to as usize].seen,
+            report: self.report(),
+            log_term: self.disk.log_term(),
+        }
     }
 
     fn check_boot(&mut self, node: u64, boot: Boot, question: &Question) -> Result<(), BootRefusal> {
@@ -123,8 +132,10 @@ impl Node {
         Ok(())
     }
 
-    fn stops_as_put_back(&mut self, header: &Header) -> bool {
-        let stops = header.seen.is_some_and(|seen| is_put_back(seen, (self.disk.boot, self.sequence)));
+    fn stops_as_put_back(&mut self, peer: u64, header: &Header) -> bool {
+        self.peers[peer as usize].log_term = header.log_term;
+        let stops =
+            header.seen.is_some_and(|seen| is_put_back(seen, (self.disk.boot, self.sequence))) && self.believes(peer);
         if stops {
             self.stop("a peer has seen later calls".to_owned());
         }
@@ -141,7 +152,7 @@ impl Node {
         if seen.is_none_or(|(start, newest)| newest < sequence || start != boot) {
             *seen = Some((boot, sequence));
         }
-        if self.stops_as_put_back(&call.header) {
+        if self.stops_as_put_back(call.from, &call.header) {
             return;
         }
         let reply = match &call.question {
@@ -174,14 +185,19 @@ impl Node {
         if let Some(header) = header {
             if let Err(refusal) = self.check_boot(call.to, header.boot, &call.question) {
                 reply = if refusal.is_final() { Reply::Refused } else { Reply::Closed };
-            } else if self.stops_as_put_back(header) {
+            } else if self.stops_as_put_back(call.to, header) {
                 return;
             } else if call.header.seen.is_some_and(|seen| is_put_back(seen, (header.boot, header.sequence))) {
                 reply = Reply::Refused;
+            } else if matches!(
+                reply,
+                Reply::Appended | Reply::Conflict(_) | Reply::Vote(_) | Reply::Voted(_) | Reply::PreVote(_)
+            ) {
+                self.reports.insert(call.to, header.report);
             }
         }
         match (&call.question, reply) {
-            (_, Reply::Expelled(why)) => self.stop(format!("node {} says: {why}", call.to)),
+            (_, Reply::Expelled(why)) if self.believes(call.to) => self.stop(format!("node {} says: {why}", call.to)),
             (Question::Hello(hello), reply) => self.greeted(call, hello, reply),
             (Question::Watch, reply) => self.sighted(call, &reply),
             (Question::Vote(own, tally), Reply::Vote(vote)) if vote == own.vote => self.granted(call, vote, tally),

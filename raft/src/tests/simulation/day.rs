@@ -2,11 +2,16 @@
 
 use super::log::Disk;
 use super::node::{Event, Node, TICK};
+use super::time::true_wall;
 use super::{Random, Sim, X, ms};
+use crate::clock::millis;
 use crate::election::messages::Now;
 use consigner_rules::primitives::RequestId;
 use consigner_rules::slashing::AgreedDuty;
 use consigner_rules::{PublicKey, Root, SignIntent};
+use consigner_safety::admission::handshake::UNKNOWN_MAX;
+use consigner_safety::clock::CLOCKS_APART_MAX_MS;
+use consigner_safety::timeline::{GAP_MS, Timeline};
 use std::time::Duration;
 
 /// Faults drawn in a day.
@@ -18,6 +23,12 @@ const SLOT: Duration = ms(400);
 /// How long a connected quorum may take to sign, apart from distance: time to notice a silent leader, announce a start,
 /// lose an election, and get a request.
 const SILENCE_MAX: Duration = ms(3_500);
+
+/// How long a rollback takes if no peer could notice it: the limit `RollbackIsLongerThanAGap` of docs/INVARIANTS.md.
+const UNNOTICED_ROLLBACK: Duration = ms(GAP_MS + CLOCKS_APART_MAX_MS);
+
+/// How long the nodes that rollbacks have left may take to sign: a wait for absent voters, and a floor.
+const RECOVERY_MAX: Duration = UNKNOWN_MAX.saturating_mul(2);
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Fault {
@@ -37,14 +48,16 @@ pub enum Fault {
     Wipe,
     PutBack,
     Revert,
+    /// All machines go back to one moment, with or without their memory.
+    Rewind,
     Heal,
 }
 
-pub const FAULTS: [Fault; 17] = {
+pub const FAULTS: [Fault; 18] = {
     use Fault::*;
     [
         Isolate, OneWay, Partial, Loss, Delay, Reorder, Duplicate, Freeze, Kill, PowerCut, KillAll, Restart, Drift,
-        Wipe, PutBack, Revert, Heal,
+        Wipe, PutBack, Revert, Rewind, Heal,
     ]
 };
 
@@ -56,7 +69,8 @@ pub struct Day {
     kinds: Vec<Fault>,
     /// All disks before each draw.
     backups: Vec<Vec<Disk>>,
-    slot: u64,
+    /// The slots of all duties so far.
+    slots: Vec<u64>,
     next_slot: Now,
 }
 
@@ -67,7 +81,7 @@ impl Day {
         let among = if random.below(6) == 0 { &[Fault::Kill, Fault::KillAll, Fault::PutBack] } else { &FAULTS[..] };
         let kinds = (0..5).map(|_| random.pick(among)).collect();
         let sim = Sim { look: TICK, ..Sim::seeded(random.pick(&[3, 3, 3, 5]), random) };
-        Self { seed, next_slot: sim.now + SLOT, sim, played: Vec::new(), kinds, backups: Vec::new(), slot: 0 }
+        Self { seed, next_slot: sim.now + SLOT, sim, played: Vec::new(), kinds, backups: Vec::new(), slots: Vec::new() }
     }
 
     pub fn play(&mut self) {
@@ -76,9 +90,13 @@ impl Day {
         self.sim.tell("the faults end".to_owned());
         self.heal();
         self.expect_signature();
-        let agreed = self.sim.nodes.values().map(|node| node.disk.applied).max().unwrap();
+        self.expect_recovery();
+
+        let is_sound = |sim: &Sim, node: &Node| node.is_alive && !sim.oracle.went_back(node.id);
+        let applied = self.sim.nodes.values().filter(|node| !self.sim.oracle.may_fork || is_sound(&self.sim, node));
+        let agreed = applied.map(|node| node.disk.committed()).max().flatten();
         self.expect("bring every node up to date", |sim| {
-            sim.nodes.values().all(|node| node.disk.applied >= agreed || sim.oracle.went_back(node.id))
+            sim.nodes.values().all(|node| node.disk.committed() >= agreed || !is_sound(sim, node))
         });
     }
 
@@ -90,10 +108,10 @@ impl Day {
             let leaders = self.sim.nodes.values().filter(|node| node.leads).map(|node| node.id);
             let victims: Vec<u64> = self.sim.nodes.keys().copied().chain(leaders).collect();
             let (fault, id) = (self.sim.random.pick(&self.kinds), self.sim.random.pick(&victims));
-            if let Some(what) = self.inject(fault, id) {
-                self.played.push(fault);
-                self.sim.tell(format!("{fault:?}: {what}"));
-            }
+            let what = self.inject(fault, id);
+            self.played.push(fault);
+            self.sim.tell(format!("{fault:?}: {what}"));
+
             // A short pause ends in the middle of the agreement on this duty.
             self.next_slot = self.sim.now;
             let longest = self.sim.random.pick(&[5, 5, 30, 30, 200, 200, 500, 2_000]);
@@ -105,8 +123,8 @@ impl Day {
         }
     }
 
-    /// Returns a description of the fault; `None` if it cannot be injected now.
-    fn inject(&mut self, fault: Fault, id: u64) -> Option<String> {
+    /// Returns a description of the fault.
+    fn inject(&mut self, fault: Fault, id: u64) -> String {
         let sim = &mut self.sim;
         let others = sim.nodes[&id].others();
         match fault {
@@ -130,7 +148,7 @@ impl Day {
             Fault::Freeze => {
                 let time = ms(sim.random.below(2_000));
                 sim.freeze(id, time);
-                return Some(format!("node {id} for {time:?}"));
+                return format!("node {id} for {time:?}");
             }
             Fault::Kill => sim.kill(id),
             Fault::PowerCut => sim.vanish(id),
@@ -141,11 +159,15 @@ impl Day {
             }
             Fault::Drift => sim.node(id).speed = sim.random.pick(&[90, 99, 101, 110]),
             Fault::Wipe => self.replace_disk(id, Disk::wiped()),
-            Fault::PutBack | Fault::Revert => return self.go_back(id, fault == Fault::Revert),
+            Fault::PutBack | Fault::Revert => return self.go_back(&[id], fault == Fault::Revert),
+            Fault::Rewind => {
+                let with_memory = sim.random.below(3) == 0;
+                return self.go_back(&others.chain([id]).collect::<Vec<_>>(), with_memory);
+            }
             Fault::Heal => self.heal(),
         }
         let Sim { cut, loss, latency, jitter, .. } = &self.sim;
-        Some(format!("node {id}; cut {cut:?}, loss {loss}‰, latency {latency:?} + {jitter}ms"))
+        format!("node {id}; cut {cut:?}, loss {loss}‰, latency {latency:?} + {jitter}ms")
     }
 
     fn heal(&mut self) {
@@ -172,25 +194,43 @@ impl Day {
         }
     }
 
-    fn go_back(&mut self, id: u64, with_memory: bool) -> Option<String> {
+    fn go_back(&mut self, ids: &[u64], with_memory: bool) -> String {
         let draws = self.sim.random.below(self.backups.len() as u64) as usize;
-        if !self.can_be_noticed(id, with_memory) {
-            return None;
+        if self.sim.oracle.may_fork || ids.len() > 1 || !self.can_be_noticed(ids[0], with_memory) {
+            ids.iter().for_each(|id| self.sim.kill(*id));
+            self.wait_out_gap();
+            self.sim.oracle.may_fork = true;
         }
+
         if with_memory {
             // The same seed leads to the same memory, so that nothing of the product has to be cloned.
             let mut past = Self::new(self.seed);
             past.draw(draws);
-            self.sim.oracle.lost.push((id, self.sim.nodes[&id].disk.clone()));
-            self.sim.launch(past.sim.nodes.remove(&id).unwrap());
+            for id in ids {
+                self.sim.oracle.lost.push((*id, self.sim.nodes[id].disk.clone()));
+                self.sim.launch(Node { is_reverted: true, ..past.sim.nodes.remove(id).unwrap() });
+            }
         } else {
-            self.replace_disk(id, self.backups[draws][id as usize - 1].clone());
+            for &id in ids {
+                self.replace_disk(id, self.backups[draws][id as usize - 1].clone());
+            }
         }
-        Some(format!("node {id} to a log of {} entries", self.sim.nodes[&id].disk.log.len()))
+        format!("nodes {ids:?} to the moment after {draws} faults; with memory: {with_memory}")
     }
 
-    /// Excludes undetectable rollbacks: another disk must hold what this one forgets, and no node that missed it may
-    /// consider itself up to date.
+    /// Mostly the other nodes are frozen meanwhile, or they would soon be able to notice the rollback after all.
+    fn wait_out_gap(&mut self) {
+        if self.sim.random.below(8) > 0 {
+            self.next_slot += UNNOTICED_ROLLBACK;
+            for id in 1..=self.sim.nodes.len() as u64 {
+                self.sim.freeze(id, UNNOTICED_ROLLBACK);
+            }
+        }
+        self.run(UNNOTICED_ROLLBACK);
+    }
+
+    /// Whether the peers must catch even a short rollback: another disk must hold what this one forgets, and no
+    /// node that missed it may consider itself up to date.
     fn can_be_noticed(&self, id: u64, with_memory: bool) -> bool {
         let victim = &self.sim.nodes[&id];
         let disks = || self.sim.oracle.lost_by(id).chain([&victim.disk]);
@@ -205,24 +245,31 @@ impl Day {
         let until = self.sim.now + time;
         while self.next_slot <= until {
             self.sim.run(self.next_slot - self.sim.now);
-            (self.slot, self.next_slot) = (self.slot + 1, self.next_slot + SLOT);
+            self.next_slot += SLOT;
+            let slot = millis(self.sim.now).max(self.slots.last().map_or(0, |last| last + 1));
+            self.slots.push(slot);
+            // A newer duty would raise the history over a lost record, so its rival is requested first.
+            let lost = self.sim.oracle.signed.last().filter(|_| self.sim.oracle.may_fork).map(|(duty, _)| *duty);
             for id in 1..=self.sim.nodes.len() as u64 {
-                self.ask(id, self.slot);
+                for duty in lost.into_iter().chain([duty_at(slot)]) {
+                    self.ask(id, duty);
+                }
             }
+
             // One client is late.
-            let (id, slot) = (self.sim.random.below(self.sim.nodes.len() as u64), self.sim.random.below(self.slot));
-            self.ask(id + 1, slot + 1);
+            let id = self.sim.random.below(self.sim.nodes.len() as u64) + 1;
+            let slot = self.sim.random.pick(&self.slots);
+            self.ask(id, duty_at(slot));
         }
         self.sim.run(until - self.sim.now);
     }
 
     /// Requests one of two conflicting signatures from a node.
-    fn ask(&mut self, id: u64, slot: u64) {
-        let attestation = AgreedDuty::Attestation { source_epoch: slot - 1, target_epoch: slot };
+    fn ask(&mut self, id: u64, duty: AgreedDuty) {
         let intent = SignIntent {
-            request_id: RequestId::new(id, slot.to_le_bytes()),
+            request_id: RequestId::new(id, millis(self.sim.now).to_le_bytes()),
             public_key: PublicKey([1; 48]),
-            duty: if slot.is_multiple_of(2) { AgreedDuty::Block { slot } } else { attestation },
+            duty,
             signing_root: Root([self.sim.random.pick(&[1, 2]); 32]),
             peer: String::new(),
             policy_version: 0,
@@ -236,11 +283,50 @@ impl Day {
         self.expect("sign", |sim| sim.oracle.signed.len() > before);
     }
 
-    /// Runs until it is done, for as long as a quorum is connected.
+    /// A rollback may cost its node, but the nodes that survive one must sign.
+    fn expect_recovery(&mut self) {
+        let before = self.sim.oracle.signed.len();
+        let deadline = self.sim.now + RECOVERY_MAX;
+
+        self.next_slot = self.sim.now;
+        while self.sim.oracle.signed.len() == before && self.has_survivors() {
+            assert!(self.sim.now < deadline, "a running quorum does not sign within {RECOVERY_MAX:?}");
+            self.run(TICK);
+        }
+    }
+
+    /// Whether a quorum runs in which no node has caught another at a rollback.
+    fn has_survivors(&self) -> bool {
+        let Sim { nodes, oracle, .. } = &self.sim;
+        let running = nodes.values().filter(|node| node.is_alive && !node.disk.is_wiped());
+        let gets_along = |one: &Node, other: &Node| !oracle.shuns(one, other) && !oracle.shuns(other, one);
+
+        running.clone().any(|first| {
+            let mut group = vec![first];
+            for node in running.clone().filter(|node| node.id != first.id) {
+                if group.iter().all(|member| gets_along(member, node)) {
+                    group.push(node);
+                }
+            }
+            first.is_quorum(|id| group.iter().any(|member| member.id == id))
+        })
+    }
+
+    /// Runs until it is done, for as long as a quorum is connected. A gap or a floor extends the bound.
     fn expect(&mut self, what: &str, is_done: impl Fn(&Sim) -> bool) {
         let bound = SILENCE_MAX + (self.sim.latency + ms(self.sim.jitter)) * 20;
-        let deadline = self.sim.now + bound;
+        let began = self.sim.now;
+        let mut deadline = began + bound;
         while !is_done(&self.sim) && self.has_quorum() {
+            let timelines = self.sim.nodes.values().map(|node| &node.disk.timeline);
+            if timelines.clone().all(|timeline| timeline.is_gap(millis(true_wall(self.sim.now)), None)) {
+                // The wait for absent voters, and up to two more elections for a branch term.
+                deadline = deadline.max(began + bound * 3);
+            }
+            for floor in timelines.filter_map(Timeline::floor) {
+                deadline = deadline.max(ms(floor.marks.slot) + bound);
+            }
+
             assert!(self.sim.now < deadline, "a connected quorum does not {what} within {bound:?}");
             self.run(TICK);
         }
@@ -258,5 +344,13 @@ impl Day {
         };
         let can_lead = |node: &Node| takes_part(node) && node.is_quorum(|voter| elects(&nodes[&voter], node));
         *loss == 0 && (cut.is_empty() && nodes.values().all(is_sound) || nodes.values().any(can_lead))
+    }
+}
+
+fn duty_at(slot: u64) -> AgreedDuty {
+    if slot.is_multiple_of(2) {
+        AgreedDuty::Block { slot }
+    } else {
+        AgreedDuty::Attestation { source_epoch: slot - 1, target_epoch: slot }
     }
 }

@@ -3,8 +3,9 @@
 use super::LEASE;
 use super::calls::{Call, Question, Reply};
 use super::node::{IDS, Node, Output};
-use crate::clock::Instant;
-use crate::consensus::raft_types::{self, AppendRequest, Entry, LogId, Proposal, Vote};
+use super::time::first_timeline;
+use crate::clock::{Instant, millis};
+use crate::consensus::raft_types::{self, AppendRequest, Entry, LogId, NOBODY, Proposal, Vote};
 use crate::election::messages::Input;
 use crate::peer::guard::Admitted;
 use crate::peer::overlap;
@@ -12,6 +13,8 @@ use crate::peer::refusal::Refusal;
 use crate::peer::wire::{Append, Voted};
 use consigner_rules::slashing::History;
 use consigner_rules::{Command, CommandBatch};
+use consigner_safety::lineage::branch_term;
+use consigner_safety::timeline::Timeline;
 use consigner_storage::{Boot, LogPosition};
 use http::StatusCode;
 use openraft::EntryPayload;
@@ -34,6 +37,7 @@ pub struct Disk {
     pub applied: usize,
     /// Of the one validator.
     pub history: History,
+    pub timeline: Timeline,
 }
 
 impl Default for Disk {
@@ -41,7 +45,15 @@ impl Default for Disk {
         let boot = Boot { incarnation: [0; 16], counter: 0, nonce: [0; 16] };
         // The first entry stands for the membership.
         let log = vec![Entry::default()];
-        Self { boot, boots: [None; IDS], vote: Vote::new(1, 0), log, applied: 0, history: History::default() }
+        Self {
+            boot,
+            boots: [None; IDS],
+            vote: Vote::new(1, 0),
+            log,
+            applied: 0,
+            history: History::default(),
+            timeline: first_timeline(),
+        }
     }
 }
 
@@ -62,6 +74,10 @@ impl Disk {
 
     pub fn term(&self) -> u64 {
         self.vote.leader_id.term
+    }
+
+    pub fn log_term(&self) -> u64 {
+        self.log.last().map_or(0, |entry| entry.log_id.leader_id.term)
     }
 
     pub fn leader(&self) -> Option<u64> {
@@ -88,13 +104,6 @@ impl Disk {
     fn has(&self, id: LogId) -> bool {
         self.log.get(id.index as usize).is_some_and(|entry| entry.log_id == id)
     }
-
-    /// Adds an entry of the leader that it has voted for.
-    pub fn write(&mut self, commands: Vec<Command>) {
-        let log_id = LogId::new(self.vote.leader_id, self.log.len() as u64);
-        let batch = CommandBatch { proposed_at_ms: 0, checkpoint: None, commands };
-        self.log.push(Entry { log_id, payload: EntryPayload::Normal(Proposal(Arc::new(batch))) });
-    }
 }
 
 pub fn commands(entry: &Entry) -> &[Command] {
@@ -108,6 +117,36 @@ fn length(end: Option<LogId>) -> usize {
 impl Node {
     pub fn is_quorum(&self, counts: impl Fn(u64) -> bool) -> bool {
         self.voters.iter().all(|set| set.iter().filter(|id| counts(**id)).count() > set.len() / 2)
+    }
+
+    /// Adds an entry as the leader.
+    pub fn write(&mut self, commands: Vec<Command>) {
+        let batch = CommandBatch { proposed_at_ms: millis(self.wall), checkpoint: None, commands };
+        let payload = if batch.commands.is_empty() {
+            EntryPayload::Blank
+        } else {
+            EntryPayload::Normal(Proposal(Arc::new(batch)))
+        };
+        self.store(Entry { log_id: LogId::new(self.disk.vote.leader_id, self.disk.log.len() as u64), payload });
+    }
+
+    fn store(&mut self, entry: Entry) {
+        if let EntryPayload::Normal(batch) = &entry.payload {
+            self.witness.stored(batch.0.proposed_at_ms);
+        }
+        self.disk.log.push(entry);
+    }
+
+    pub fn enter_branch_term(&mut self) {
+        let vote = Vote::new(branch_term(millis(self.wall)), NOBODY);
+        if !self.is_bound() && vote >= self.disk.vote {
+            self.take_vote(vote);
+        }
+    }
+
+    /// Whether it has heard its leader too recently to vote for another.
+    fn is_bound(&self) -> bool {
+        self.disk.vote.committed && self.now <= self.touched + LEASE
     }
 
     pub fn tally(&self) -> Tally {
@@ -150,8 +189,7 @@ impl Node {
         if !self.entry.may_back(candidate.last, self.disk.last()) {
             return Reply::Closed;
         }
-        let is_bound = self.disk.vote.committed && self.now <= self.touched + LEASE;
-        if !is_bound && candidate.last >= self.disk.last() && candidate.vote >= self.disk.vote {
+        if !self.is_bound() && candidate.last >= self.disk.last() && candidate.vote >= self.disk.vote {
             self.take_vote(candidate.vote);
         } else if candidate.vote == self.disk.vote {
             // It has learned this vote from others, and does not grant it.
@@ -180,7 +218,7 @@ impl Node {
             self.disk.log.len()
         )));
         self.take_vote(Vote { committed: true, ..self.disk.vote });
-        self.disk.write(Vec::new());
+        self.write(Vec::new());
         // The first append conflicts, and so asks where the follower's log ends.
         for peer in &mut self.peers {
             (peer.sent, peer.matched) = (self.disk.log.len(), 0);
@@ -222,8 +260,10 @@ impl Node {
 
     pub fn append(&mut self, call: &Rc<Call>, append: &Append) -> Reply {
         if let Err(refusal) = self.check_append(call, append) {
-            if refusal.is_fatal_here() || matches!(refusal, Refusal::AgreedIsLost { .. }) {
+            if refusal.is_fatal_here() {
                 self.stop(refusal.to_string());
+            } else if let Refusal::AgreedIsLost { .. } = refusal {
+                self.outputs.push(Output::LeftBehind);
             }
             let is_final = refusal.status() == StatusCode::GONE;
             return if is_final { Reply::Expelled(refusal.to_string()) } else { Reply::Unfollowed(self.disk.last()) };
@@ -244,7 +284,7 @@ impl Node {
         for entry in entries {
             if !self.disk.has(entry.log_id) {
                 self.disk.log.truncate(entry.log_id.index as usize);
-                self.disk.log.push(entry.clone());
+                self.store(entry.clone());
             }
         }
         self.outputs.push(Output::Followed(Rc::clone(call)));

@@ -1,7 +1,7 @@
 //! Whole clusters on a simulated network and clock, the same each time for one seed.
 //!
-//! The decisions are the product's: election driver, lease, batcher, rejoin guard, completeness, the checks of starts and
-//! appends. openraft, the disk and the tasks that carry calls between these are a model.
+//! The decisions are the product's: election driver, lease, batcher, handshake, completeness, gap rule, the checks of
+//! starts and appends. openraft, the disk and the tasks that carry calls between these are a model.
 //!
 //! | module | what it owns |
 //! |---|---|
@@ -11,6 +11,7 @@
 //! | [`log`] | the model of openraft |
 //! | [`signing`] | requests, the batcher and the lease |
 //! | [`rejoin`] | the rejoin guard and completeness |
+//! | [`time`] | clocks and the gap rule |
 //! | [`oracle`] | safety, checked after each step |
 //! | [`day`] | the faults of one seed, and liveness |
 
@@ -24,6 +25,7 @@ mod oracle;
 mod rejoin;
 mod signing;
 mod tests;
+mod time;
 
 use crate::clock::SIMULATED;
 use crate::election::messages::Now;
@@ -99,7 +101,7 @@ impl Sim {
     }
 
     fn seeded(voters: u64, random: Random) -> Self {
-        let mut sim = Self { now: ms(10_000), latency: ms(1), look: ms(10), random, ..Self::default() };
+        let mut sim = Self { now: time::START, latency: ms(1), look: ms(10), random, ..Self::default() };
         for id in 1..=voters {
             sim.add(id, vec![(1..=voters).collect()]);
         }
@@ -253,10 +255,16 @@ impl Sim {
                 Output::Send(to, process, event) => self.send((id, to), process, event),
                 Output::After(time, event) => self.push(time, id, process, event),
                 Output::Stood => self.stood.push((at, id)),
+                Output::Branched => self.oracle.may_fork |= !self.oracle.lost.is_empty(),
                 Output::Told(what) => self.tell(format!("node {id} {what}")),
                 Output::Applied(entry) => self.oracle.check_applied(at, id, entry),
                 Output::Followed(call) => self.oracle.check_followed(&self.nodes[&id], &call),
                 Output::Signed(verdict) => self.oracle.check_signed(&self.nodes, id, &verdict),
+                Output::LeftBehind => {
+                    self.tell(format!("node {id} stops: the leader lacks its committed entries"));
+                    assert!(self.oracle.may_fork || self.oracle.went_back(id), "the records of node {id} are lost");
+                    self.kill(id);
+                }
                 Output::Stopped(why) => {
                     self.tell(format!("node {id} stops: {why}"));
                     assert!(self.oracle.went_back(id), "node {id} is stopped although it never went back");

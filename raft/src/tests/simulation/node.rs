@@ -4,8 +4,9 @@ use super::calls::{Call, Header, Question, Reply};
 use super::log::Disk;
 use super::rejoin::Rejoin;
 use super::signing::Signing;
+use super::time::true_wall;
 use super::{LEASE, X, ms};
-use crate::clock::{Instant, SIMULATED};
+use crate::clock::{Instant, SIMULATED, millis};
 use crate::consensus::raft_types::{Entry, Vote};
 use crate::election::driver::Driver;
 use crate::election::messages::{Action, Input, Now, RaftView, Settings};
@@ -16,8 +17,10 @@ use crate::rejoin::completeness::Completeness;
 use crate::rejoin::guard::RejoinGuard;
 use consigner_rules::{SignIntent, Verdict};
 use consigner_safety::admission::handshake::Handshake;
+use consigner_safety::proposal::Proposer;
+use consigner_safety::witness::{Report, Witness};
 use consigner_storage::Boot;
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::time::Duration;
 
@@ -54,11 +57,16 @@ pub enum Output {
     Send(u64, Option<u64>, Event),
     After(Duration, Event),
     Stood,
+    /// It has stopped waiting for a voter that may hold more records.
+    Branched,
     Told(String),
     Applied(Entry),
     Followed(Rc<Call>),
     Signed(Box<Verdict>),
+    /// It was told of its rollback.
     Stopped(String),
+    /// The cluster has gone on without records that it holds.
+    LeftBehind,
 }
 
 /// What a process knows of another node.
@@ -71,6 +79,8 @@ pub struct Peer {
     pub matched: usize,
     /// The index at which its log ended when this leader asked.
     pub end: u64,
+    /// The term in which its log ended when it last sent anything.
+    pub log_term: u64,
 }
 
 pub struct Node {
@@ -96,6 +106,9 @@ pub struct Node {
     pub handshake: Handshake,
     pub rejoin: Rejoin,
     pub signing: Signing,
+    pub witness: Witness,
+    pub reports: BTreeMap<u64, Report>,
+    pub proposer: Proposer,
     pub outputs: Vec<Output>,
     pub pace: Duration,
     pub look: Duration,
@@ -107,6 +120,8 @@ pub struct Node {
     pub stepped: Now,
     pub process: u64,
     pub is_alive: bool,
+    /// Whether this process comes from a snapshot of its machine.
+    pub is_reverted: bool,
     /// Whether its machine refuses connections: it is up, and the process is not.
     pub refuses: bool,
     pub frozen_until: Now,
@@ -138,19 +153,37 @@ impl Node {
             handshake: Handshake::new(id, false),
             rejoin: Rejoin::default(),
             signing: Signing::new(),
+            witness: Witness::new(millis(true_wall(now)), millis(now)),
+            reports: BTreeMap::new(),
+            proposer: Proposer::default(),
             outputs: Vec::new(),
             pace: Duration::ZERO,
             look: TICK,
             next_look: now,
             now,
-            wall: now,
+            wall: true_wall(now),
             speed: 100,
             stepped: now,
             process: 0,
             is_alive: true,
+            is_reverted: false,
             refuses: false,
             frozen_until: now,
         }
+    }
+
+    /// For the report of a failed seed.
+    pub fn describe(&self) -> String {
+        let Self { id, is_alive, disk, .. } = self;
+        format!(
+            "node {id}: alive {is_alive}, admitted {}, start {}, knows starts {:?}, vote {}, log {:?}, {} applied",
+            self.entry.is_open(),
+            disk.boot.counter,
+            disk.boots.map(|boot| boot.map_or(0, |boot| boot.counter)),
+            disk.vote,
+            disk.last(),
+            disk.applied,
+        )
     }
 
     pub fn others(&self) -> impl Iterator<Item = u64> + use<> {
@@ -158,8 +191,7 @@ impl Node {
     }
 
     pub fn step(&mut self, at: Now, event: Event) -> Vec<Output> {
-        let passed = (at - self.stepped) * self.speed / 100;
-        (self.now, self.wall, self.stepped) = (self.now + passed, self.wall + passed, at);
+        self.advance_clocks(at);
         SIMULATED.set(Some((self.now, self.wall)));
         match event {
             Event::Start => {

@@ -18,6 +18,8 @@ pub struct Oracle {
     pub signed: Vec<(AgreedDuty, Root)>,
     /// What nodes held before they were wiped or put back.
     pub lost: Vec<(u64, Disk)>,
+    /// Whether a rollback may have cost committed entries. There is no single log then, but still no rival may be signed.
+    pub may_fork: bool,
 }
 
 impl Oracle {
@@ -29,18 +31,42 @@ impl Oracle {
         self.lost.iter().filter(move |(node, _)| *node == id).map(|(_, disk)| disk)
     }
 
+    /// Whether a rollback keeps `peer` from working with `node`, although `node` may never be told to stop.
+    pub fn shuns(&self, peer: &Node, node: &Node) -> bool {
+        let Disk { boot, boots, log, .. } = &node.disk;
+        let known = peer.disk.boots[node.id as usize];
+        let is_old_start = known.is_some_and(|known| known != *boot && known.counter >= boot.counter);
+        let is_behind = peer.acked.behind(node.id, None, node.disk.term()).holds(node.disk.last(), node.disk.term());
+        // A process that was reverted with its memory says no hello, so nobody tells it of newer starts again.
+        let has_forgotten_peer = node.is_reverted && boots[peer.id as usize] != Some(peer.disk.boot);
+        let is_rewritten = |(ours, theirs): (&Entry, &Entry)| ours.log_id == theirs.log_id && ours != theirs;
+
+        self.went_back(node.id)
+            && (is_old_start || is_behind || has_forgotten_peer || log.iter().zip(&peer.disk.log).any(is_rewritten))
+    }
+
     pub fn check_applied(&mut self, now: Now, id: u64, entry: Entry) {
         let Some((_, agreed)) = self.agreed.get(entry.log_id.index as usize) else {
             return self.agreed.push((now, entry));
         };
-        assert!(*agreed == entry, "the agreed entry {} is lost: node {id} applies {}", agreed.log_id, entry.log_id);
+        assert!(
+            self.may_fork || *agreed == entry,
+            "the agreed entry {} is lost: node {id} applies {}",
+            agreed.log_id,
+            entry.log_id
+        );
     }
 
     /// A deletion counts on this when it cannot reach a node (S6).
     pub fn check_lease(&self, now: Now, node: &Node) {
         let Some((since, missed)) = self.agreed.get(node.disk.applied) else { return };
         let is_stale = now > *since + X * LEASES_WAITED && node.lease.is_alive();
-        assert!(!is_stale, "node {} serves under a stale lease: it lacks {} of {since:?}", node.id, missed.log_id);
+        assert!(
+            self.may_fork || !is_stale,
+            "node {} serves under a stale lease: it lacks {} of {since:?}",
+            node.id,
+            missed.log_id
+        );
     }
 
     pub fn check_followed(&self, node: &Node, call: &Call) {

@@ -1,6 +1,6 @@
 //! The rounds in which a node asks to be let in, and those in which it polls the other voters.
 //!
-//! A node that nobody can vouch for waits: the floor that ends its wait after half a minute is not modelled.
+//! The floor that a handshake demands is left out, so the gap rule has to cover those starts alone.
 
 use super::X;
 use super::calls::{Call, Question, Reply};
@@ -50,12 +50,18 @@ impl Node {
     }
 
     pub fn say_hello(&mut self, register: bool) {
-        let untold = self.others().filter(|node| !self.disk.is_fresh() && !self.rejoin.told.contains(node));
-        let unanswered: BTreeSet<u64> = untold.collect();
+        let last = self.disk.last();
+        self.entry.reaches(last);
+        let lags_without_leader = self.entry.lags(last) && !self.driver.hears_leader(self.now);
+        let is_stranded = self.handshake.is_stranded(self.now, lags_without_leader);
+
+        let is_asked = |node: &u64| !self.disk.is_fresh() && (is_stranded || !self.rejoin.told.contains(node));
+        let unanswered: BTreeSet<u64> = self.others().filter(is_asked).collect();
         self.call_each(unanswered.iter().copied(), &self.hello(register));
-        if self.entry.is_open() {
+        if self.entry.is_open() && !is_stranded {
             return self.after(ANNOUNCE_EVERY, Event::Hello);
         }
+
         self.rejoin.asking = Some(Asking { asked: self.now, unanswered, round: Round::default() });
         self.after(HELLO_DEADLINE + self.pace * 2, Event::HelloOver(self.now));
     }
@@ -80,6 +86,8 @@ impl Node {
             holdings = Some((call.to, greeting.holdings));
             let vote = (self.disk.term(), self.disk.vote.leader_id.node_id);
             answer = match greeting.welcome {
+                Ok(_) if !self.believes(call.to) => Answer::Welcome,
+                Err(_) if !self.believes(call.to) => Answer::Silent(String::new()),
                 Ok(boots) => self.learn(boots),
                 Err(behind) => behind.judge(call.to, hello.term, self.disk.last(), vote, String::new()),
             };
@@ -122,9 +130,16 @@ impl Node {
             voters: self.voters.clone(),
             last: self.disk.last(),
             is_floor_due: false,
-            has_genesis_time: false,
+            has_genesis_time: true,
             hellos: self.entry.heard(),
         };
+
+        if self.entry.is_open() {
+            if let Ok(terms) = self.handshake.give_up_reach(&local, &round) {
+                self.enter(&terms);
+            }
+            return self.after(ANNOUNCE_EVERY, Event::Hello);
+        }
 
         match self.handshake.step(&local, &round) {
             Action::Enter(terms) => {
@@ -141,6 +156,10 @@ impl Node {
 
     fn enter(&mut self, terms: &Terms) {
         self.outputs.push(Output::Told(format!("enters on {terms:?}")));
+        if terms.starts_branch {
+            self.outputs.push(Output::Branched);
+            self.enter_branch_term();
+        }
         if terms.is_complete {
             self.completeness.complete(Instant::now());
         }

@@ -1,7 +1,6 @@
 //! A request's path through the batcher to a signature, and the lease that releases it.
 
 use super::calls::{Call, Question, Reply};
-use super::log::commands;
 use super::node::{Event, Node, Output};
 use crate::clock::Instant;
 use crate::peer::latency::turn;
@@ -9,9 +8,11 @@ use crate::peer::wire::Pong;
 use crate::proposals::batcher::{Agreed, Batch, Batcher, Queue, Replies, answer_each};
 use crate::proposals::order::order;
 use crate::types::Logged;
-use consigner_rules::{Command, Outcome, Ruling, SignIntent, Verdict};
+use consigner_rules::{Command, CommandBatch, Outcome, Ruling, SignIntent, Verdict};
+use consigner_safety::proposal::Delay;
 use futures::FutureExt;
 use futures::future::LocalBoxFuture;
+use openraft::EntryPayload;
 use std::rc::Rc;
 use tokio::sync::OwnedSemaphorePermit;
 
@@ -75,9 +76,15 @@ impl Node {
 
     fn propose(&mut self) {
         while let Some(Batch { commands, replies, place, slot }) = next_batch(&mut self.signing.queue) {
+            let note = match self.time_note() {
+                Ok(note) => note.map(Command::NoteTime),
+                Err(Delay::LowTerm) => return self.enter_branch_term(),
+                Err(Delay::UnconfirmedClock | Delay::AbsentVoters) => continue,
+            };
+
             let index = self.disk.log.len();
             self.signing.proposed.push(Proposed { index, replies, place: Some(place), _slot: slot });
-            self.disk.write(commands);
+            self.write(note.into_iter().chain(commands).collect());
             self.replicate(None);
             self.after(turn(self.pace), Event::TurnOver(index));
         }
@@ -95,7 +102,8 @@ impl Node {
         while self.disk.applied < length {
             let index = self.disk.applied;
             let entry = self.disk.log[index].clone();
-            let answer = commands(&entry).iter().map(|command| self.judge(command)).collect();
+            let answer =
+                if let EntryPayload::Normal(batch) = &entry.payload { self.apply_batch(&batch.0) } else { Vec::new() };
             self.disk.applied += 1;
             self.outputs.push(Output::Applied(entry));
             if self.signing.proposed.first().is_some_and(|proposed| proposed.index == index) {
@@ -109,11 +117,21 @@ impl Node {
         self.renew_if_applied();
     }
 
-    fn judge(&mut self, command: &Command) -> Outcome {
+    fn apply_batch(&mut self, batch: &CommandBatch) -> Vec<Outcome> {
+        let (note, intents) = match &batch.commands[..] {
+            [Command::NoteTime(note), intents @ ..] => (Some(*note), intents),
+            intents => (None, intents),
+        };
+
+        self.disk.timeline.advance(batch.proposed_at_ms, note, || None);
+        intents.iter().map(|intent| self.judge(batch.proposed_at_ms, intent)).collect()
+    }
+
+    fn judge(&mut self, now_ms: u64, command: &Command) -> Outcome {
         let Command::Sign(SignIntent { request_id, public_key, duty, signing_root, .. }) = *command else {
             panic!("nobody proposes {command:?}")
         };
-        let ruling = self.disk.history.judge(&duty, &signing_root, None).into();
+        let ruling = self.disk.timeline.judge(now_ms, (&mut self.disk.history, None), (&duty, &signing_root), None);
         Outcome::Judged(Verdict { request_id, public_key, duty, signing_root, ruling })
     }
 

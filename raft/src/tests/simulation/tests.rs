@@ -1,6 +1,7 @@
 //! Plays the seeds.
 
 use super::day::{Day, FAULTS, Fault};
+use super::node::Node;
 use std::ops::RangeInclusive;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::thread;
@@ -21,12 +22,14 @@ struct Played {
     faults: Vec<Fault>,
     signatures: usize,
     elections: usize,
+    may_fork: bool,
 }
 
 fn play(seed: u64) -> Played {
     let mut day = Day::new(seed);
     if catch_unwind(AssertUnwindSafe(|| day.play())).is_err() {
-        let story: Vec<String> = day.sim.story.iter().map(|(at, what)| format!("{at:.3?} {what}")).collect();
+        let events = day.sim.story.iter().map(|(at, what)| format!("{at:.3?} {what}"));
+        let story: Vec<String> = events.chain(day.sim.nodes.values().map(Node::describe)).collect();
         panic!(
             "seed {seed} fails at {:.3?}, with {} voters:\n{}\n\
              to repeat it: {VARIABLE}={seed} cargo test --workspace --lib every_simulated_day",
@@ -35,7 +38,12 @@ fn play(seed: u64) -> Played {
             story.join("\n"),
         );
     }
-    Played { faults: day.played, signatures: day.sim.oracle.signed.len(), elections: day.sim.stood.len() }
+    Played {
+        faults: day.played,
+        signatures: day.sim.oracle.signed.len(),
+        elections: day.sim.stood.len(),
+        may_fork: day.sim.oracle.may_fork,
+    }
 }
 
 #[test]
@@ -61,6 +69,8 @@ fn play_all(seeds: RangeInclusive<u64>) {
             |happened: &dyn Fn(&Played) -> bool| days.iter().filter(|day| happened(day)).count() > days.len() / 10;
         assert!(is_common(&|day| day.signatures >= 10), "few signatures");
         assert!(is_common(&|day| day.elections >= 2), "few changes of the leader");
+        assert!(is_common(&|day| day.may_fork), "few rollbacks that only the gap rule covers");
+        assert!(is_common(&|day| !day.may_fork), "few days that must keep every committed entry");
         for fault in FAULTS {
             assert!(is_common(&|day| day.faults.contains(&fault)), "few days with {fault:?}");
         }
