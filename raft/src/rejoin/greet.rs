@@ -1,13 +1,15 @@
 //! The answering side of the join handshake: judges a peer that has started.
 
 use crate::cluster::Cluster;
+use crate::peer::error::CallError;
 use crate::peer::guard::Admitted;
 use crate::peer::refusal::Refusal;
-use crate::peer::wire::{Greeting, Hello, Holdings, Welcome};
-use crate::rejoin::handshake::WHO_DEADLINE;
+use crate::peer::wire::{self, Greeting, Hello, Holdings, Welcome};
+use crate::rejoin::handshake::{HELLO_DEADLINE, WHO_DEADLINE};
 use crate::rejoin::incarnations::{BootOrder, BootRefusal};
 use crate::types::Member;
 use consigner_base::time::now_ms;
+use consigner_net::ChannelError;
 use consigner_storage::LogPosition;
 
 impl Cluster {
@@ -49,7 +51,7 @@ impl Cluster {
             Ok(remembered) => remembered?,
             Err(error) => return Err(BootRefusal::Memory(std::io::Error::other(error)).into()),
         }
-        tracing::info!(node, start = boot.counter, "a node was let in");
+        tracing::info!(node, start = boot.counter, "peer admitted");
         // It may have forgotten this node's start, or never heard of it.
         self.rejoin.guard.reannounce_to(node);
         Ok(Greeting::Welcome(self.welcome()))
@@ -57,7 +59,14 @@ impl Cluster {
 
     /// A running node's hello may be overtaken by its next acknowledgement. That must not alert an operator.
     async fn report_unless_overtaken(self, (node, member): (u64, Member), floor: Option<LogPosition>, reason: String) {
-        if self.ask_holdings(node, &member).await.is_none_or(|held| held.last < floor) {
+        let is_behind = match self.peers.links.call((node, &member), wire::HOLDINGS, &(), HELLO_DEADLINE).await {
+            Ok(Holdings { last, .. }) => last < floor,
+            // A node that was rolled back ends its process, which closes the connection. This one is only slow.
+            Err(CallError::Channel { source: ChannelError::Deadline { .. }, .. }) => false,
+            Err(_) => true,
+        };
+
+        if is_behind {
             report_rollback(&reason);
         }
     }
@@ -76,5 +85,5 @@ impl Cluster {
 
 fn report_rollback(reason: &str) {
     metrics::counter!("consigner_peer_boot_refusals_total", "reason" => "rolled_back").increment(1);
-    tracing::error!(reason, "a node is not let in");
+    tracing::error!(reason, "peer rejected: its disk was rolled back");
 }

@@ -166,7 +166,7 @@ impl Cluster {
     }
 
     /// What a member's disk holds; `None` if it does not say.
-    pub(super) async fn ask_holdings(&self, node: u64, member: &Member) -> Option<Holdings> {
+    async fn ask_holdings(&self, node: u64, member: &Member) -> Option<Holdings> {
         let called = self.peers.links.call((node, member), wire::HOLDINGS, &(), HELLO_DEADLINE).await;
         match called {
             Ok(wire::Holdings { last, is_complete, is_floor_due, clock_ms }) => {
