@@ -11,13 +11,19 @@ use std::collections::{BTreeMap, BTreeSet};
 /// Time services slew the wall clock and the monotonic clock alike, so a larger difference is a step.
 const STEP_MIN_MS: u64 = 1_000;
 
+/// A process that has not read its clocks for longer was frozen, or comes from a snapshot. It cannot tell which, because
+/// the monotonic clock of a restored machine may count the time in between. Shorter than a gap.
+pub const PAUSE_MAX_MS: u64 = 8_000;
+
 /// What one process knows about its own past. It is never stored: a disk could be rolled back with it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Witness {
     running_since_ms: u64,
     quiet_since_ms: u64,
-    /// Wall clock minus monotonic clock. It changes when a machine is reverted with its memory.
+    /// Wall clock minus monotonic clock. It changes when the wall clock is set.
     origin_ms: u64,
+    /// The latest reading of the monotonic clock.
+    awake_at_ms: u64,
 }
 
 /// What a node tells its peers about time.
@@ -25,7 +31,7 @@ pub struct Witness {
 pub struct Report {
     /// Its wall clock.
     pub clock_ms: u64,
-    /// Since this time it has run without a jump of its clocks.
+    /// Since this time it has run without a pause or a jump of its clocks.
     pub running_since_ms: u64,
     /// Since this time it has run like that, and it has stored no entry with a later time.
     pub quiet_since_ms: u64,
@@ -34,7 +40,12 @@ pub struct Report {
 impl Witness {
     /// A process that starts now.
     pub const fn new(wall_ms: u64, monotonic_ms: u64) -> Self {
-        Self { running_since_ms: wall_ms, quiet_since_ms: wall_ms, origin_ms: wall_ms.saturating_sub(monotonic_ms) }
+        Self {
+            running_since_ms: wall_ms,
+            quiet_since_ms: wall_ms,
+            origin_ms: wall_ms.saturating_sub(monotonic_ms),
+            awake_at_ms: monotonic_ms,
+        }
     }
 
     /// Must be called before an entry is acknowledged. The entry counts even if a leader truncates it later.
@@ -42,12 +53,15 @@ impl Witness {
         self.quiet_since_ms = self.quiet_since_ms.max(entry_ms);
     }
 
-    /// Starts over if the clocks have jumped.
+    /// Starts over if the clocks have jumped, or if the last call is more than [`PAUSE_MAX_MS`] ago.
     pub const fn report(&mut self, wall_ms: u64, monotonic_ms: u64) -> Report {
         let fresh = Self::new(wall_ms, monotonic_ms);
-        if fresh.origin_ms.abs_diff(self.origin_ms) >= STEP_MIN_MS {
+        let has_paused = monotonic_ms.abs_diff(self.awake_at_ms) > PAUSE_MAX_MS;
+        if has_paused || fresh.origin_ms.abs_diff(self.origin_ms) >= STEP_MIN_MS {
             *self = fresh;
         }
+
+        self.awake_at_ms = monotonic_ms;
         Report { clock_ms: wall_ms, running_since_ms: self.running_since_ms, quiet_since_ms: self.quiet_since_ms }
     }
 }
@@ -80,13 +94,26 @@ mod tests {
     #[test]
     fn an_entry_or_a_jump_of_the_clocks_ends_the_quiet() {
         let mut witness = Witness::new(100_000, 7_000);
-        assert_eq!(witness.report(200_999, 107_000).quiet_since_ms, 100_000);
+        assert_eq!(witness.report(105_999, 12_000).quiet_since_ms, 100_000);
 
-        witness.stored(150_000);
-        witness.stored(140_000);
-        assert_eq!(witness.report(200_000, 107_000).quiet_since_ms, 150_000);
-        assert_eq!(witness.report(201_000, 107_000).quiet_since_ms, 201_000);
-        assert_eq!(witness.report(300_000, 206_000).quiet_since_ms, 201_000);
+        witness.stored(104_000);
+        witness.stored(103_000);
+        assert_eq!(witness.report(105_000, 12_000).quiet_since_ms, 104_000);
+        assert_eq!(witness.report(106_000, 12_000).quiet_since_ms, 106_000);
+        assert_eq!(witness.report(110_000, 16_000).quiet_since_ms, 106_000);
+    }
+
+    #[test]
+    fn a_process_is_no_witness_for_time_that_both_its_clocks_have_skipped() {
+        let mut witness = Witness::new(100_000, 0);
+        let mut report_after = |elapsed_ms| witness.report(100_000 + elapsed_ms, elapsed_ms);
+
+        assert_eq!(report_after(8_000).running_since_ms, 100_000);
+        assert_eq!(report_after(16_000).running_since_ms, 100_000);
+        assert_eq!(
+            report_after(24_001),
+            Report { clock_ms: 124_001, running_since_ms: 124_001, quiet_since_ms: 124_001 }
+        );
     }
 
     #[test]
@@ -106,13 +133,11 @@ mod tests {
     #[test]
     fn entries_that_were_never_committed_are_harmless_if_every_voter_kept_running() {
         let voters = [BTreeSet::from([1, 2, 3])];
-        let mut witness = Witness::new(10_000, 0);
-        witness.stored(50_000);
-        let report = witness.report(100_000, 90_000);
+        let report = Report { clock_ms: 100_000, running_since_ms: 10_000, quiet_since_ms: 50_000 };
         let with_third = |third| quiet_since(&voters, &[(1, report), (2, report), (3, third)].into(), 100_000);
 
         assert_eq!(with_third(report), Some(10_000));
         assert_eq!(with_third(Report { clock_ms: 60_000, ..report }), Some(50_000), "absent");
-        assert_eq!(with_third(witness.report(100_000, 30_000)), Some(50_000), "reverted with its memory");
+        assert_eq!(with_third(Witness::new(100_000, 0).report(100_000, 0)), Some(50_000), "restarted");
     }
 }

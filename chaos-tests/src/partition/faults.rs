@@ -54,7 +54,11 @@ impl Site {
             Kind::IdleFlood => self.idle_flood(first).await?,
             Kind::Kill => self.end(some, Signal::KILL).await?,
             Kind::Stop => self.end(some, Signal::TERM).await?,
-            Kind::Freeze => self.freeze(some),
+            Kind::Freeze => {
+                // To a process that thaws, its clocks have jumped.
+                self.jumped.extend(some);
+                self.freeze(some);
+            }
             Kind::Lag => {
                 self.end(&[first], Signal::TERM).await?;
                 self.fill_log().await;

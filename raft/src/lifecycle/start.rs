@@ -137,6 +137,7 @@ impl Cluster {
     fn spawn_tasks(&self, rejoin_quorum: RejoinQuorum) {
         crate::status::telemetry::start_at_zero();
         self.tasks.spawn("entry", handshake::run_handshake(self.clone(), rejoin_quorum));
+        self.tasks.spawn("witness", Arc::clone(&self.peers.links.clocks).keep_awake());
         self.tasks.spawn("network", self.clone().watch_network());
         self.tasks.spawn("tunnels", lend_tunnels(self.clone()));
         self.tasks.spawn("probes", self.clone().probe_links());

@@ -1,6 +1,6 @@
 //! The time that nodes tell each other with every call and every answer.
 
-use crate::clock::{millis, since_boot};
+use crate::clock::{millis, since_boot, ticker};
 use crate::consensus::raft_types::Vote;
 use crate::peer::headers::value;
 use crate::peer::wire;
@@ -8,11 +8,12 @@ use consigner_base::time::now_ms;
 use consigner_rules::codec;
 use consigner_safety::clock::clocks_agree;
 use consigner_safety::lineage::must_believe;
-use consigner_safety::witness::{Report, Witness};
+use consigner_safety::witness::{PAUSE_MAX_MS, Report, Witness};
 use consigner_storage::log::Wal;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
 
 /// The content of [`wire::HEADER_TIME`].
 #[derive(Debug, Clone, Copy)]
@@ -52,6 +53,15 @@ impl Clocks {
     pub fn new(wal: Arc<Wal>) -> Self {
         let witness = Witness::new(now_ms(), millis(since_boot()));
         Self { wal, state: Mutex::new(State { witness, stamps: BTreeMap::new(), reports: BTreeMap::new() }) }
+    }
+
+    /// Shows the witness that this process runs, also while it sends nothing. Runs until it is cancelled.
+    pub async fn keep_awake(self: Arc<Self>) {
+        let mut ticker = ticker(Duration::from_millis(PAUSE_MAX_MS / 8));
+        loop {
+            ticker.tick().await;
+            self.own_report();
+        }
     }
 
     /// See [`Witness::stored`].

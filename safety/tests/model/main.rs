@@ -18,6 +18,8 @@ enum Fault {
     RestoreDisks,
     RestoreOneDisk,
     RevertMemory,
+    /// Likewise, but the monotonic clock counts the time since the snapshot.
+    RevertSuspended,
     /// The snapshots have been running beside the originals, and clients now reach those.
     RunCopies,
     LoseAppends,
@@ -167,6 +169,7 @@ const MACHINES: Scenario = Scenario {
         Fault::Snapshot,
         Fault::RestoreDisks,
         Fault::RevertMemory,
+        Fault::RevertSuspended,
         Fault::LoseAppends,
         Fault::RunCopies,
     ],

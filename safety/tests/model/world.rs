@@ -12,7 +12,7 @@ use consigner_safety::proposal::{Delay, LeaderView, Proposer, VOTERS_WAIT};
 use consigner_safety::quorum::is_quorum;
 use consigner_safety::slashing::{ActiveFloor, AgreedDuty, Floor, FloorCause, History, Ruling};
 use consigner_safety::timeline::{Correction, LONG_GAP_MS, TimeRules, Timeline, stalled_at};
-use consigner_safety::witness::Witness;
+use consigner_safety::witness::{PAUSE_MAX_MS, Witness};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -153,8 +153,18 @@ impl World {
         world
     }
 
-    pub const fn tick(&mut self) {
-        self.true_ms += TICK_MS;
+    pub fn tick(&mut self) {
+        self.run_until(self.true_ms + TICK_MS);
+    }
+
+    /// Lets time pass while every process reads its clocks.
+    fn run_until(&mut self, end_ms: u64) {
+        for true_ms in (self.true_ms..=end_ms).step_by(PAUSE_MAX_MS as usize) {
+            for (node, error_ms) in self.nodes.iter_mut().zip(self.clock_errors_ms) {
+                node.witness.report(true_ms.saturating_add_signed(error_ms), true_ms - node.lost_ms);
+            }
+        }
+        self.true_ms = end_ms;
     }
 
     fn take_snapshot(&mut self) {
@@ -362,8 +372,8 @@ impl World {
         match fault {
             Fault::Snapshot => self.take_snapshot(),
             Fault::Crash => members(group).for_each(|node| self.restart(node)),
-            Fault::RestoreOneDisk if group.count_ones() > 1 => return None,
-            Fault::RestoreDisks | Fault::RestoreOneDisk | Fault::RevertMemory => {
+            Fault::RestoreOneDisk | Fault::LongOutage if group.count_ones() > 1 => return None,
+            Fault::RestoreDisks | Fault::RestoreOneDisk | Fault::RevertMemory | Fault::RevertSuspended => {
                 for node in members(group) {
                     let current = &self.nodes[node].log;
                     let past = &self.snapshot.1[node].log;
@@ -375,14 +385,15 @@ impl World {
                     needs_dropped(Limit::RollbackIsLongerThanAGap, first_ms == Some(self.true_ms))?;
                     let loses_deletion = current.is_deleted && !past.is_deleted;
                     needs_dropped(Limit::LostDeletionIsAnHourOld, loses_deletion && !self.is_long_silent())?;
-                    self.roll_back(node, fault == Fault::RevertMemory);
+                    self.roll_back(node, fault);
                 }
             }
             Fault::RunCopies => {
                 needs_dropped(Limit::OneCopyRuns, true)?;
-                let copies = self.snapshot.1.clone();
+                let copies = self.snapshot.as_ref().clone();
                 self.take_snapshot();
-                self.nodes = copies;
+                (self.true_ms, self.nodes) = copies;
+                self.run_until(self.snapshot.0);
             }
             Fault::LoseAppends => {
                 let leader = members(group).next().filter(|_| group.count_ones() == 2)?;
@@ -398,7 +409,7 @@ impl World {
                 let wrong = (0..NODES).filter(|node| !clocks_agree(self.wall_ms(*node), self.true_ms));
                 self.had_wrong_quorum |= wrong.count() > 1;
             }
-            Fault::LongOutage => self.true_ms += 2 * LONG_GAP_MS,
+            Fault::LongOutage => self.run_until(self.true_ms + LONG_GAP_MS + TICK_MS),
             Fault::ChainJustifies => self.stalled_at = None,
         }
 
@@ -419,12 +430,12 @@ impl World {
         (node.is_admitted, node.complete_at_ms) = (false, None);
     }
 
-    fn roll_back(&mut self, node: usize, with_memory: bool) {
+    fn roll_back(&mut self, node: usize, fault: Fault) {
         self.nodes[node] = self.snapshot.1[node].clone();
         self.rollbacks += 1;
-        if with_memory {
+        if fault == Fault::RevertMemory {
             self.nodes[node].lost_ms += self.true_ms - self.snapshot.0;
-        } else {
+        } else if fault != Fault::RevertSuspended {
             self.restart(node);
         }
     }
