@@ -14,6 +14,8 @@ pub struct Lineage {
     entries: u64,
     /// Number and time of the first entry of each branch, oldest first.
     branches: Vec<(u64, u64)>,
+    /// By how much terms have run ahead of the clock. Fast clocks can be set back, but the term that they gave cannot.
+    term_lead: u64,
 }
 
 impl Lineage {
@@ -32,6 +34,17 @@ impl Lineage {
         self.branches.last().map(|(entry, _)| *entry)
     }
 
+    pub(crate) const fn note_term(&mut self, now_ms: u64, term: u64) {
+        self.term_lead = self.term_lead.saturating_add(term.saturating_sub(self.branch_term(now_ms)));
+    }
+
+    /// The term in which a quorum goes on without a voter that may have more records.
+    ///
+    /// That voter may also know later terms. Elections are rarer than seconds, so the clock outranks them all.
+    pub const fn branch_term(&self, now_ms: u64) -> u64 {
+        self.term_lead.saturating_add(now_ms / 1_000)
+    }
+
     /// Whether this log holds every entry of `earlier`, as far as the branch points show.
     pub fn continues(&self, earlier: &Self) -> bool {
         let branch = self.branches.iter().rfind(|(entry, _)| *entry <= earlier.entries);
@@ -40,17 +53,10 @@ impl Lineage {
     }
 }
 
-/// The term in which a quorum goes on without a voter that may have more records.
-///
-/// That voter may also know later terms. Elections are rarer than seconds, so the clock outranks them all.
-pub const fn branch_term(now_ms: u64) -> u64 {
-    now_ms / 1_000
-}
-
 /// Whether a node must believe a peer which says that it was rolled back. Logs are given by the term of their last entry.
 ///
 /// A peer whose log ends earlier may speak for a branch that the cluster has left. The same holds from the moment that
-/// this node has voted in a [`branch_term`]: the leader may hold the first entry of the branch already. A peer that is
+/// this node has voted in a branch term: the leader may hold the first entry of the branch already. A peer that is
 /// only behind says the same again once it has caught up.
 pub const fn must_believe(own_log: u64, own_vote: u64, peer_log: u64) -> bool {
     peer_log >= own_log && own_vote.saturating_sub(peer_log) < BRANCH_LEAP_MIN
@@ -85,7 +91,7 @@ mod tests {
 
     #[test]
     fn only_a_peer_of_the_current_branch_is_believed() {
-        let branch = branch_term(13_999);
+        let branch = log([]).branch_term(13_999);
         assert_eq!(branch, 13);
 
         assert!(must_believe(5, 6, 5) && must_believe(5, branch, branch));

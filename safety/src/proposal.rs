@@ -1,7 +1,6 @@
 //! Whether a leader may give an entry its time. The ceiling and the gap rule rely on that time.
 
 use crate::clock::clocks_agree;
-use crate::lineage::branch_term;
 use crate::timeline::{GAP_MS, TimeNote, TimeRules, Timeline};
 use crate::witness::{Report, quiet_since};
 use std::collections::{BTreeMap, BTreeSet};
@@ -35,7 +34,7 @@ pub enum Delay {
     UnconfirmedClock,
     /// The entry would follow a gap, and absent voters may still arrive.
     AbsentVoters,
-    /// The entry would start a branch, so the leader must first be elected in a [`branch_term`].
+    /// The entry would start a branch, so the leader must first be elected in a branch term.
     LowTerm,
 }
 
@@ -51,7 +50,7 @@ impl Proposer {
     pub fn step(&mut self, now: Duration, view: LeaderView<'_>) -> Result<Option<TimeNote>, Delay> {
         let LeaderView { now_ms, term, rules, timeline, voters, reports } = view;
         if rules.is_none() {
-            return Ok(timeline.rules().map(|_| TimeNote { rules, quiet_since_ms: None }));
+            return Ok(timeline.rules().map(|_| TimeNote { rules, quiet_since_ms: None, term }));
         }
 
         let quiet_since_ms = quiet_since(voters, reports, now_ms);
@@ -67,13 +66,14 @@ impl Proposer {
             if now.saturating_sub(since) < VOTERS_WAIT {
                 return Err(Delay::AbsentVoters);
             }
-            if term < branch_term(now_ms.saturating_sub(GAP_MS)) {
+            if term < timeline.lineage().branch_term(now_ms.saturating_sub(GAP_MS)) {
                 return Err(Delay::LowTerm);
             }
         }
 
-        let needs_note = rules != timeline.rules() || timeline.is_gap(now_ms, None);
-        Ok(needs_note.then_some(TimeNote { rules, quiet_since_ms }))
+        let needs_note =
+            rules != timeline.rules() || timeline.is_gap(now_ms, None) || term > timeline.lineage().branch_term(now_ms);
+        Ok(needs_note.then_some(TimeNote { rules, quiet_since_ms, term }))
     }
 }
 
@@ -87,24 +87,25 @@ mod tests {
         let rules = SlotClock::new(0, 12_000, 32).map(|clock| TimeRules { clock, pauses: false });
         let log_until = |newest_ms| {
             let mut timeline = Timeline::default();
-            timeline.advance(newest_ms, Some(TimeNote { rules, quiet_since_ms: None }), || None);
+            timeline.advance(newest_ms, Some(TimeNote { rules, quiet_since_ms: None, term: 2 }), || None);
             timeline
         };
         let [recent, old, older] = [99_000, 50_000, 40_000].map(log_until);
         let upgraded = Timeline::default();
         let report = Report { clock_ms: 100_000, running_since_ms: 90_000, quiet_since_ms: 90_000 };
-        let with_note = Ok(Some(TimeNote { rules, quiet_since_ms: Some(90_000) }));
+        let with_note = |term| Ok(Some(TimeNote { rules, quiet_since_ms: Some(90_000), term }));
 
         let mut proposer = Proposer::default();
         for (second, timeline, present, term, expected) in [
             (0, &upgraded, 1, 1, Ok(None)),
-            (1, &upgraded, 2, 1, with_note),
+            (1, &upgraded, 2, 1, with_note(1)),
             (2, &recent, 1, 1, Err(Delay::UnconfirmedClock)),
-            (3, &recent, 2, 1, Ok(None)),
-            (4, &old, 3, 1, with_note),
+            (3, &recent, 2, 100, Ok(None)),
+            (3, &recent, 2, 101, with_note(101)),
+            (4, &old, 3, 1, with_note(1)),
             (5, &old, 2, 88, Err(Delay::AbsentVoters)),
             (7, &old, 2, 87, Err(Delay::LowTerm)),
-            (8, &old, 2, 88, with_note),
+            (8, &old, 2, 88, with_note(88)),
             (9, &older, 2, 88, Err(Delay::AbsentVoters)),
         ] {
             let reports = &(1..=present).map(|node| (node, report)).collect();

@@ -15,7 +15,6 @@ use crate::consensus::state_machine::SharedState;
 use crate::peer::wire::Voted;
 use crate::types::{Leadership, Member, Unavailable};
 use consigner_base::time::now_ms;
-use consigner_safety::lineage::branch_term;
 use consigner_storage::LogPosition;
 use consigner_storage::log::Wal;
 use openraft::{Membership, ServerState};
@@ -92,9 +91,9 @@ impl Consensus {
         !applied && self.wal.vote().is_none() && self.wal.last().is_none()
     }
 
-    /// Moves this node to the [`branch_term`], so that the next leader is elected above it.
+    /// Moves this node to the term of a new branch, so that the next leader is elected above it.
     pub async fn enter_branch_term(&self) {
-        let term = branch_term(now_ms());
+        let term = self.applied.read(|state| state.timeline().lineage().branch_term(now_ms()));
         let last_log_id = self.disk_position().0.as_ref().map(raft_types::log_id);
         // openraft cannot be given a term, but takes that of a vote which it grants.
         let response = self.raft.vote(VoteRequest { vote: Vote::new(term, NOBODY), last_log_id }).await;

@@ -24,7 +24,7 @@ impl Log {
         let mut log = Self { state, floors: Floors::default() };
         let rules = Some(TimeRules { clock: SlotClock::new(0, 12_000, 32).unwrap(), pauses: false });
         log.apply(100, Command::RaiseRules { version: 5 });
-        log.apply(100, Command::NoteTime(TimeNote { rules, quiet_since_ms: None }));
+        log.apply(100, Command::NoteTime(TimeNote { rules, quiet_since_ms: None, term: 2 }));
         log
     }
 

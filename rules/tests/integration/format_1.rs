@@ -426,10 +426,10 @@ fn the_commands_changes_and_timeline_of_version_5_are_pinned() {
     let marks_bytes = fields(&["03", "01", "02"]);
     let rules = Some(TimeRules { clock: SlotClock::new(0, 100, 4).unwrap(), pauses: true });
     let rules_bytes = fields(&[&fields(&["00", "64", "04"]), "c3"]);
-    let note = Command::NoteTime(TimeNote { rules, quiet_since_ms: Some(5) });
+    let note = Command::NoteTime(TimeNote { rules, quiet_since_ms: Some(5), term: 2 });
     let correction = Correction { asked_at_ms: 7, limit: marks, justified: Some(1) };
 
-    assert_bytes(&note, &variant("NoteTime", &fields(&[&rules_bytes, "05"])));
+    assert_bytes(&note, &variant("NoteTime", &fields(&[&rules_bytes, "05", "02"])));
     assert_bytes(&Command::RaiseFloor(marks), &variant("RaiseFloor", &marks_bytes));
     assert_bytes(&Command::CorrectFloors(correction), &variant("CorrectFloors", &fields(&["07", &marks_bytes, "01"])));
     assert_bytes(&Command::VotersReturned { gap: 6 }, &variant("VotersReturned", &fields(&["06"])));
@@ -458,7 +458,7 @@ fn the_commands_changes_and_timeline_of_version_5_are_pinned() {
     let mut state = State::default();
     state.apply(&batch(vec![Command::Initialise(identity().0), Command::RaiseRules { version: 5 }]));
     state.apply(&CommandBatch { proposed_at_ms: 9, ..batch(vec![note, Command::RaiseFloor(marks)]) });
-    let lineage = fields(&["01", &fields(&[&fields(&["01", "09"])])]);
+    let lineage = fields(&["01", &fields(&[&fields(&["01", "09"])]), "02"]);
     let timeline = fields(&[&rules_bytes, "c3", "09", &floor_bytes, "c0", "c0", "c0", &lineage]);
     assert_eq!(records(&state)[&name('g', "")], format!("01{timeline}"));
 }

@@ -35,6 +35,8 @@ pub struct TimeNote {
     pub rules: Option<TimeRules>,
     /// See [`crate::witness::quiet_since`].
     pub quiet_since_ms: Option<u64>,
+    /// The leader's term: see [`Lineage::branch_term`].
+    pub term: u64,
 }
 
 /// The operator's word in `cluster resume`.
@@ -76,6 +78,7 @@ impl Timeline {
         self.lineage.count_entry();
         if let Some(note) = note {
             self.rules = note.rules;
+            self.lineage.note_term(now_ms, note.term);
         }
         let (Some(rules), Some(newest_ms)) = (self.rules, self.newest_ms) else {
             self.newest_ms = Some(now_ms);

@@ -15,7 +15,7 @@ fn rules() -> TimeRules {
 
 fn running(rules: Option<TimeRules>) -> Timeline {
     let mut timeline = Timeline::default();
-    timeline.advance(START, Some(TimeNote { rules, quiet_since_ms: None }), || None);
+    timeline.advance(START, Some(TimeNote { rules, quiet_since_ms: None, term: 2 }), || None);
     assert_eq!(timeline.rules(), rules);
     timeline
 }
@@ -70,7 +70,7 @@ fn a_gap_raises_the_floor_unless_a_quorum_was_quiet_throughout() {
 
     for (since_ms, is_free) in [(START, true), (START + 1, false)] {
         let mut timeline = running(Some(rules()));
-        let note = TimeNote { rules: Some(rules()), quiet_since_ms: Some(since_ms) };
+        let note = TimeNote { rules: Some(rules()), quiet_since_ms: Some(since_ms), term: 2 };
         timeline.advance(START + 2 * LONG_GAP_MS, Some(note), || None);
         assert_eq!((timeline.floor().is_none(), timeline.paused_since_ms().is_none()), (is_free, is_free));
     }
@@ -197,4 +197,15 @@ fn a_floor_far_ahead_is_reported_unless_the_operator_chose_it() {
         let floor = ActiveFloor { marks: Floor { slot: 0, source: 0, target }, cause, set_at_ms };
         assert_eq!(floor.is_ahead(rules().clock, START), is_ahead, "{floor:?}");
     }
+}
+
+#[test]
+fn a_branch_outranks_the_term_that_fast_clocks_have_left() {
+    let fast_term = START / 1_000 + 9 * 3_600;
+    let mut timeline = running(Some(rules()));
+    for term in [fast_term, 7] {
+        timeline.advance(START, Some(TimeNote { rules: Some(rules()), quiet_since_ms: None, term }), || None);
+    }
+
+    assert_eq!(timeline.lineage().branch_term(START + 13_000), fast_term + 13);
 }

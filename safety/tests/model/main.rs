@@ -62,6 +62,8 @@ struct Scenario {
     faults: &'static [Fault],
     commands: &'static [Command],
     is_stalled: bool,
+    /// Whether clocks were hours ahead, and have been corrected, before the first snapshot.
+    had_fast_clocks: bool,
     bounds: Bounds,
     dropped: Option<Limit>,
     old: &'static [OldRule],
@@ -158,6 +160,7 @@ const RESTORED_DISKS: Scenario = Scenario {
     faults: &[Fault::RestoreDisks],
     commands: &[Command::Sign],
     is_stalled: false,
+    had_fast_clocks: false,
     bounds: Bounds { entries: 2, epochs: 2, faults: 1 },
     dropped: None,
     old: &[],
@@ -211,6 +214,7 @@ fn one_fault_neither_signs_twice_nor_silences_the_key() {
 #[cfg(not(debug_assertions))]
 fn several_faults_neither_sign_twice_nor_silence_the_key() {
     RESTORED_DISKS.within(5, 2, 1).holds();
+    Scenario { had_fast_clocks: true, ..RESTORED_DISKS }.within(4, 2, 1).holds();
     for scenario in [MACHINES, CLOCKS, STALLED_CHAIN, OPERATOR] {
         scenario.within(3, 2, 2).holds();
     }

@@ -6,7 +6,7 @@
 use crate::{Fault, Limit, OldRule, Scenario};
 use consigner_safety::admission::{self, Admission, Holdings, Responses};
 use consigner_safety::clock::{SlotClock, clocks_agree};
-use consigner_safety::lineage::{branch_term, must_believe};
+use consigner_safety::lineage::must_believe;
 use consigner_safety::primitives::{Epoch, Root};
 use consigner_safety::proposal::{Delay, LeaderView, Proposer, VOTERS_WAIT};
 use consigner_safety::quorum::is_quorum;
@@ -148,6 +148,13 @@ impl World {
 
         world.commit(scenario, 1, 0b0111, Command::Sign).unwrap();
         world.tick();
+        if scenario.had_fast_clocks {
+            world.clock_errors_ms = [9 * 3_600_000; NODES];
+            world.commit(scenario, 1, 0b0011, Command::Pulse).unwrap();
+            world.clock_errors_ms = [0; NODES];
+            world.commit(scenario, 1, 0b0111, Command::Resume).unwrap();
+            world.run_until(world.true_ms + 3 * TICK_MS);
+        }
         world.commit(scenario, 1, 0b0111, Command::Pulse).unwrap();
         world.take_snapshot();
         world
@@ -265,9 +272,13 @@ impl World {
 
         let has_gap_rule = !scenario.old.contains(&OldRule::NoGapRule);
         let rules = has_gap_rule.then(|| TimeRules { clock: clock(), pauses: true });
+        let (mut term, last_leader) = members(group).map(|node| self.nodes[node].vote).max()?;
+        let branch_term = log.timeline.lineage().branch_term(now_ms);
+        // A restarted node waits for the absent voter, so two branches are taken to be a gap apart.
+        let waited_seconds = 12 * u64::from(self.entries_written);
         let view = LeaderView {
             now_ms,
-            term: branch_term(now_ms),
+            term: branch_term.max(term.saturating_sub(waited_seconds)),
             rules,
             timeline: &log.timeline,
             voters: &voters,
@@ -292,11 +303,9 @@ impl World {
             log.timeline.raise(ActiveFloor { marks, cause: FloorCause::Restart, set_at_ms: now_ms }, stalled);
         }
 
-        let (mut term, last_leader) = members(group).map(|node| self.nodes[node].vote).max()?;
         term += u64::from(last_leader != leader || !self.nodes[leader].is_admitted);
         if (starts_branch || is_unknown) && !scenario.old.contains(&OldRule::UnrankedForks) {
-            // A restarted node waits for the absent voter, so two branches are taken to be a gap apart.
-            term = term.max(branch_term(now_ms + 12_000 * u64::from(self.entries_written)));
+            term = term.max(branch_term + waited_seconds);
         }
         for node in members(group) {
             (self.nodes[node].vote, self.nodes[node].voted_at_ms) = ((term, leader), self.true_ms);

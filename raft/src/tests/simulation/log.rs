@@ -13,7 +13,6 @@ use crate::peer::refusal::Refusal;
 use crate::peer::wire::{Append, Voted};
 use consigner_rules::slashing::History;
 use consigner_rules::{Command, CommandBatch};
-use consigner_safety::lineage::branch_term;
 use consigner_safety::timeline::Timeline;
 use consigner_storage::{Boot, LogPosition};
 use http::StatusCode;
@@ -138,7 +137,7 @@ impl Node {
     }
 
     pub fn enter_branch_term(&mut self) {
-        let vote = Vote::new(branch_term(millis(self.wall)), NOBODY);
+        let vote = Vote::new(self.disk.timeline.lineage().branch_term(millis(self.wall)), NOBODY);
         if !self.is_bound() && vote >= self.disk.vote {
             self.take_vote(vote);
         }

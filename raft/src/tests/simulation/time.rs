@@ -32,7 +32,11 @@ fn rules() -> Option<TimeRules> {
 /// Of a cluster that has just been formed.
 pub fn first_timeline() -> Timeline {
     let mut timeline = Timeline::default();
-    timeline.advance(millis(true_wall(START)), Some(TimeNote { rules: rules(), quiet_since_ms: None }), || None);
+    timeline.advance(
+        millis(true_wall(START)),
+        Some(TimeNote { rules: rules(), quiet_since_ms: None, term: 2 }),
+        || None,
+    );
     timeline
 }
 

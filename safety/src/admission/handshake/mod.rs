@@ -114,7 +114,7 @@ pub struct Terms {
     /// If set, the node must first store a floor as due on its own disk and with a quorum out of these members. Any of
     /// them may lead, even one that never restarted.
     pub floor_with: Option<BTreeSet<u64>>,
-    /// Whether it must take a [`branch_term`](crate::lineage::branch_term), because an absent voter may hold more.
+    /// Whether it must take a [`branch_term`](crate::lineage::Lineage::branch_term), because an absent voter may hold more.
     pub starts_branch: bool,
     /// See [`Admission::Enter`].
     pub reach: Option<LogPosition>,
