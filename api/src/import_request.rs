@@ -122,7 +122,7 @@ impl Protection {
         let reach = admin.key_access()?;
         let reached: BTreeSet<PublicKey> = reach.among(keys.to_vec()).into_iter().collect();
         Ok(admin.app.cluster.read(|state| {
-            let highest_vote = state.highest_vote();
+            let highest_vote = floor.highest_vote(state);
             let needs_justified = |key: &PublicKey| {
                 self.lacks_justified
                     && !state.holds(key)

@@ -12,7 +12,7 @@ use consigner_raft::restore::{floor_before, newest_epoch};
 use consigner_rules::command::{Floor, RULES_WITH_TIMELINE};
 use consigner_rules::interchange::{Interchange, add_history};
 use consigner_rules::timeline::stalled_at;
-use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, Root};
+use consigner_rules::{Epoch, HistoryImport, Network, PublicKey, Root, State};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -113,7 +113,7 @@ impl KeyFloor {
         let archived = self.archived(&Vec::from_iter(doubts.keys().copied())).await;
         let by_clock = self.by_clock(now_ms);
         let keeps_floors_apart = matches!(by_clock, Ok(Some(_))) && cluster.supports_rules(RULES_WITH_TIMELINE).await;
-        let highest_vote = cluster.read(|state| state.highest_vote());
+        let highest_vote = cluster.read(|state| self.highest_vote(state));
 
         let mut starts = BTreeMap::new();
         for ImportCandidate { public_key, history, justified, .. } in batch {
@@ -142,6 +142,11 @@ impl KeyFloor {
             tracing::warn!(keys = starts.len(), first = first.note, "keys came without a history");
         }
         starts
+    }
+
+    /// The highest vote on record that is not in the future.
+    pub(crate) fn highest_vote(&self, state: &State) -> Option<(Epoch, Epoch)> {
+        state.highest_vote(self.by_clock(now_ms()).ok()??.target)
     }
 
     /// Whether a new key with this history gets a floor although the records show a chain that is not justifying.

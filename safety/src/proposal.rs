@@ -87,7 +87,7 @@ mod tests {
         let rules = SlotClock::new(0, 12_000, 32).map(|clock| TimeRules { clock, pauses: false });
         let log_until = |newest_ms| {
             let mut timeline = Timeline::default();
-            timeline.advance(newest_ms, Some(TimeNote { rules, quiet_since_ms: None, term: 2 }), || None);
+            timeline.advance(newest_ms, Some(TimeNote { rules, quiet_since_ms: None, term: 2 }), |_| None);
             timeline
         };
         let [recent, old, older] = [99_000, 50_000, 40_000].map(log_until);

@@ -37,11 +37,16 @@ impl State {
         history
     }
 
-    /// The highest source and target on record. Votes that were signed here take precedence over imported ones, which
-    /// may be another signer's floor.
+    /// The highest source and target on record, without targets beyond `epoch`. Votes that were signed here take
+    /// precedence over imported ones, which may be another signer's floor.
     #[must_use]
-    pub fn highest_vote(&self) -> Option<(Epoch, Epoch)> {
-        let marks = || self.validators.values().filter_map(|validator| validator.history.attestation);
+    pub fn highest_vote(&self, epoch: Epoch) -> Option<(Epoch, Epoch)> {
+        let marks = || {
+            self.validators
+                .values()
+                .filter_map(|validator| validator.history.attestation)
+                .filter(|mark| mark.max_target <= epoch)
+        };
         let highest = |one: (Epoch, Epoch), other: (Epoch, Epoch)| (one.0.max(other.0), one.1.max(other.1));
 
         let signed_here = marks().filter_map(|mark| Some((mark.newest?.source, mark.max_target)));
@@ -58,7 +63,7 @@ impl Step<'_> {
 
         let note = if let Some(Command::NoteTime(note)) = first { Some(*note) } else { None };
         let mut timeline = std::mem::take(&mut self.state.timeline);
-        timeline.advance(self.now_ms, note, || stalled_at(self.state.highest_vote()));
+        timeline.advance(self.now_ms, note, |epoch| stalled_at(self.state.highest_vote(epoch)));
         self.state.timeline = timeline;
     }
 
@@ -74,7 +79,7 @@ impl Step<'_> {
     }
 
     pub(super) fn raise_floor(&mut self, marks: Floor) -> Outcome {
-        let stall = stalled_at(self.state.highest_vote());
+        let stall = stalled_at(self.state.highest_vote(marks.target));
         self.state.timeline.raise(ActiveFloor { marks, cause: FloorCause::Restart, set_at_ms: self.now_ms }, stall);
         Outcome::TimelineUpdated
     }

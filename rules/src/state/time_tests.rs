@@ -113,3 +113,21 @@ fn a_voter_that_is_replaced_has_not_returned() {
     log.apply(101, Command::VotersReturned { gap });
     assert_eq!(log.exported(KEY), (100, 101));
 }
+
+#[test]
+fn a_future_vote_from_before_the_ceiling_neither_feigns_nor_hides_a_stall() {
+    for (source_epoch, target_epoch) in [(99, 105), (99, 80_000), (79_999, 80_000)] {
+        for (justified, is_stalled) in [(99, false), (50, true)] {
+            let mut log = Log { state: raised(), floors: Floors::default() };
+            let duty = AgreedDuty::Attestation { source_epoch, target_epoch };
+            log.apply(100, import_key(OTHER, None));
+            let outcome = log.apply(100, Command::Sign(SignIntent { duty, ..block(OTHER, 0, A) }));
+            assert_eq!(ruling(outcome), Some(Ruling::Safe));
+
+            let mut log = Log::new(log.state);
+            assert_eq!(log.vote(KEY, justified, 100), Ruling::Safe);
+            log.apply(110, Command::RenewPolicy);
+            assert_eq!(log.state.timeline().awaited_return().is_some(), is_stalled, "{duty:?}");
+        }
+    }
+}

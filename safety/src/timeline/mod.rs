@@ -73,8 +73,11 @@ impl Timeline {
         Self { pauses_by_default: true, ..Self::default() }
     }
 
-    /// Takes the time of the next entry, before its commands are applied. [`stalled_at`] is asked only after a gap.
-    pub fn advance(&mut self, now_ms: u64, note: Option<TimeNote>, stalled_at: impl FnOnce() -> Option<Epoch>) {
+    /// Takes the time of the next entry, before its commands are applied.
+    ///
+    /// After a gap it asks [`stalled_at`] of the votes up to the ceiling before the gap. Later ones, which were imported
+    /// or signed without a ceiling, say nothing about the chain.
+    pub fn advance(&mut self, now_ms: u64, note: Option<TimeNote>, stalled_at: impl FnOnce(Epoch) -> Option<Epoch>) {
         self.lineage.count_entry();
         if let Some(note) = note {
             self.rules = note.rules;
@@ -91,7 +94,8 @@ impl Timeline {
         // No gap would show until the clocks have caught up with the log, so that time is covered in advance.
         let is_behind = latest_ms - now_ms > GAP_MS && !self.floor.is_some_and(|floor| floor.marks.reaches(&marks));
         if is_gap || is_behind {
-            self.raise(ActiveFloor { marks, cause: FloorCause::Gap, set_at_ms: now_ms }, stalled_at());
+            let stalled_at = stalled_at(Floor::ceiling(rules.clock, newest_ms.min(now_ms)).target);
+            self.raise(ActiveFloor { marks, cause: FloorCause::Gap, set_at_ms: now_ms }, stalled_at);
         }
 
         if is_gap && rules.pauses && now_ms - newest_ms > LONG_GAP_MS {

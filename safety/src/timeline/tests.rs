@@ -15,14 +15,14 @@ fn rules() -> TimeRules {
 
 fn running(rules: Option<TimeRules>) -> Timeline {
     let mut timeline = Timeline::default();
-    timeline.advance(START, Some(TimeNote { rules, quiet_since_ms: None, term: 2 }), || None);
+    timeline.advance(START, Some(TimeNote { rules, quiet_since_ms: None, term: 2 }), |_| None);
     assert_eq!(timeline.rules(), rules);
     timeline
 }
 
 fn after_gap(length_ms: u64, is_stalled: bool) -> Timeline {
     let mut timeline = running(Some(rules()));
-    timeline.advance(START + length_ms, None, || is_stalled.then_some(50));
+    timeline.advance(START + length_ms, None, |_| is_stalled.then_some(50));
     timeline
 }
 
@@ -71,7 +71,7 @@ fn a_gap_raises_the_floor_unless_a_quorum_was_quiet_throughout() {
     for (since_ms, is_free) in [(START, true), (START + 1, false)] {
         let mut timeline = running(Some(rules()));
         let note = TimeNote { rules: Some(rules()), quiet_since_ms: Some(since_ms), term: 2 };
-        timeline.advance(START + 2 * LONG_GAP_MS, Some(note), || None);
+        timeline.advance(START + 2 * LONG_GAP_MS, Some(note), |_| None);
         assert_eq!((timeline.floor().is_none(), timeline.paused_since_ms().is_none()), (is_free, is_free));
     }
 }
@@ -109,7 +109,7 @@ fn a_blocked_vote_is_reported_until_an_epoch_passes_without_one() {
 fn a_long_gap_waits_for_the_operator_where_that_is_set() {
     assert_eq!(after_gap(LONG_GAP_MS, false).paused_since_ms(), None);
     let mut upgraded = running(Some(TimeRules { pauses: Timeline::default().pauses_by_default(), ..rules() }));
-    upgraded.advance(START + 2 * LONG_GAP_MS, None, || None);
+    upgraded.advance(START + 2 * LONG_GAP_MS, None, |_| None);
     assert_eq!(upgraded.paused_since_ms(), None);
     assert!(Timeline::of_new_cluster().pauses_by_default());
 
@@ -127,13 +127,13 @@ fn a_long_gap_waits_for_the_operator_where_that_is_set() {
 #[test]
 fn clocks_that_go_back_are_covered_once_and_the_operator_can_correct_that() {
     let mut timeline = running(Some(rules()));
-    timeline.advance(START - GAP_MS, None, || None);
+    timeline.advance(START - GAP_MS, None, |_| None);
     assert_eq!(marks(&timeline), None);
 
     let now_ms = 90 * EPOCH_MS;
-    timeline.advance(now_ms, None, || None);
+    timeline.advance(now_ms, None, |_| None);
     let floor = timeline.floor();
-    timeline.advance(now_ms + 1, None, || None);
+    timeline.advance(now_ms + 1, None, |_| None);
     assert_eq!((marks(&timeline), timeline.floor()), (Some([3_201, 99, 100]), floor));
 
     timeline.resume(now_ms, &correction(now_ms, Some(40)), false).unwrap();
@@ -145,9 +145,9 @@ fn returning_voters_end_only_the_bounds_that_a_stalled_chain_got() {
     let mut timeline = after_gap(13_000, false);
     assert_eq!(timeline.awaited_return(), None);
 
-    timeline.advance(105 * EPOCH_MS, None, || Some(50));
+    timeline.advance(105 * EPOCH_MS, None, |_| Some(50));
     let first_gap = timeline.awaited_return().unwrap();
-    timeline.advance(110 * EPOCH_MS, None, || Some(50));
+    timeline.advance(110 * EPOCH_MS, None, |_| Some(50));
     timeline.voters_returned(first_gap);
     assert_eq!(marks(&timeline), Some([3_521, 109, 110]));
 
@@ -204,7 +204,7 @@ fn a_branch_outranks_the_term_that_fast_clocks_have_left() {
     let fast_term = START / 1_000 + 9 * 3_600;
     let mut timeline = running(Some(rules()));
     for term in [fast_term, 7] {
-        timeline.advance(START, Some(TimeNote { rules: Some(rules()), quiet_since_ms: None, term }), || None);
+        timeline.advance(START, Some(TimeNote { rules: Some(rules()), quiet_since_ms: None, term }), |_| None);
     }
 
     assert_eq!(timeline.lineage().branch_term(START + 13_000), fast_term + 13);

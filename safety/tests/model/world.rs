@@ -297,7 +297,7 @@ impl World {
         }
 
         let stalled = stalled_at(log.history.attestation.map(|mark| (mark.max_source, mark.max_target)));
-        log.timeline.advance(now_ms, note, || stalled);
+        log.timeline.advance(now_ms, note, |_| stalled);
         if is_unknown && !has_gap_rule {
             let marks = Floor::covering(clock(), now_ms);
             log.timeline.raise(ActiveFloor { marks, cause: FloorCause::Restart, set_at_ms: now_ms }, stalled);

@@ -123,7 +123,7 @@ impl Node {
             intents => (None, intents),
         };
 
-        self.disk.timeline.advance(batch.proposed_at_ms, note, || None);
+        self.disk.timeline.advance(batch.proposed_at_ms, note, |_| None);
         intents.iter().map(|intent| self.judge(batch.proposed_at_ms, intent)).collect()
     }
 

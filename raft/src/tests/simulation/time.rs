@@ -35,7 +35,7 @@ pub fn first_timeline() -> Timeline {
     timeline.advance(
         millis(true_wall(START)),
         Some(TimeNote { rules: rules(), quiet_since_ms: None, term: 2 }),
-        || None,
+        |_| None,
     );
     timeline
 }
