@@ -48,7 +48,7 @@ pub(super) async fn main(args: &ResumeArgs) -> CommandResult {
     }
     let Resumed { epoch, floor, raised, wait, ahead } = resumed;
     output::line(&format!(
-        "the cluster signs from epoch {epoch} on: {raised} histories raised to a floor at slot {}, source epoch {}, target epoch {}",
+        "the cluster signs from epoch {epoch} on: {raised} validators have a floor at slot {}, source epoch {}, target epoch {}",
         floor.slot, floor.source_epoch, floor.target_epoch
     ));
     if let Some(wait) = wait {

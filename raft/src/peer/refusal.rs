@@ -52,8 +52,8 @@ pub enum Refusal {
     Boot(#[from] BootRefusal),
     /// The caller's disk does not hold what it acknowledged.
     #[error(
-        "the disk of node {node} went back: its log ends at {last:?} in term {term}, but it acknowledged {:?} in term {}; {}",
-        behind.floor, behind.term, replacement_advice(*node)
+        "the disk of node {node} went back: {}; {}",
+        describe_loss(*last, *term, *behind), replacement_advice(*node)
     )]
     RolledBack {
         /// The node.
@@ -208,6 +208,17 @@ impl Refusal {
                 | Self::OtherDisk { .. }
                 | Self::NotMember(_)
         )
+    }
+}
+
+fn describe_loss(last: Option<LogPosition>, term: u64, behind: Behind) -> String {
+    let entry = |at: LogPosition| format!("entry {} of term {}", at.index, at.term);
+    match behind.floor.filter(|floor| last < Some(*floor)) {
+        Some(floor) => {
+            let end = last.map_or_else(|| "no entry".to_owned(), entry);
+            format!("it acknowledged {}, but its log ends with {end}", entry(floor))
+        }
+        None => format!("it voted in term {}, but its disk shows term {term}", behind.term),
     }
 }
 

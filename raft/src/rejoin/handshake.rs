@@ -2,7 +2,7 @@
 //! down when they return.
 
 use super::quorum::RejoinQuorum;
-use super::wait_reason::{wait_reason, way_out};
+use super::wait_reason::wait_reason;
 use crate::clock;
 use crate::cluster::Cluster;
 use crate::consensus::log_store;
@@ -327,8 +327,8 @@ impl Cluster {
                 }
             }
             Err(wait) => tracing::error!(
-                advice = way_out(&wait),
-                "the member with the newest log is gone; start it, or restart this node"
+                waits_for = ?wait,
+                "no leader has the records that this node lacks; bring the silent members back, or restart this node"
             ),
         }
     }

@@ -18,7 +18,7 @@ pub fn wait_reason(round: &Round, wait: &Wait) -> String {
 }
 
 /// How a wait for a floor ends.
-pub fn way_out(wait: &Wait) -> Option<String> {
+fn way_out(wait: &Wait) -> Option<String> {
     const MANUALLY: &str =
         "start the silent members or, if no disk was restored, run `consigner cluster accept-restart`";
 
