@@ -88,8 +88,12 @@ impl Source {
         let committed = survivor.wal.committed().map_or(0, |committed| committed.index);
         let uncommitted = position.map_or(0, |last| last.index.saturating_sub(committed));
         let name = dir.display().to_string();
-        // Purged entries took their timestamps with them, but the remaining files were written later.
-        let newest_ms = newest_ms.max(survivor.last_written_ms()?);
+        let newest_ms = match state.timeline().rules().and(state.timeline().newest_ms()) {
+            // Unlike entries and files, this forgets a wrong time when the operator corrects it.
+            Some(agreed_ms) => agreed_ms,
+            // Purged entries took their timestamps with them, but the remaining files were written later.
+            None => newest_ms.max(survivor.last_written_ms()?),
+        };
         let mut restored = note(&name, marker, newest_ms, members);
         if state.awaits_first_resume() {
             // It was restored and never signed, so nobody has checked that the cluster before it is gone.

@@ -5,6 +5,9 @@ use crate::consensus::raft_types::{self, Entry, Proposal, SnapshotMeta};
 use consigner_rules::command::{Checkpoint, ClusterIdentity, HistoryImport, ImportedBlock};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{Command, CommandBatch, PublicKey, Root, State, codec};
+use consigner_safety::clock::SlotClock;
+use consigner_safety::slashing::Floor;
+use consigner_safety::timeline::{Correction, TimeNote, TimeRules};
 use consigner_storage::log::{Done, WalOptions};
 use consigner_storage::snapshot_body;
 use consigner_storage::{DataDir, LogPosition, NodeIdentity, RealDisk};
@@ -83,6 +86,26 @@ fn the_whole_log_counts_agreed_or_not() {
     let source = Source::from_survivor(dir.path()).unwrap();
     assert_eq!((slot(&source), source.uncommitted, source.position), (Some(90), 3, Some(at(9))));
     assert_eq!(source.restored.newest_ms, 1 << 50, "later than any file of it");
+}
+
+#[test]
+fn the_time_of_fast_clocks_counts_until_it_is_corrected() {
+    let rules = SlotClock::new(0, 12_000, 32).map(|clock| TimeRules { clock, pauses: false });
+    let note = TimeNote { rules, quiet_since_ms: None, term: 2 };
+    let correction =
+        Correction { asked_at_ms: 1 << 40, limit: Floor { slot: 0, source: 0, target: 0 }, justified: None };
+    let batches = [
+        born(CLUSTER),
+        batch(vec![Command::RaiseRules { version: 5 }]),
+        CommandBatch { proposed_at_ms: 1 << 50, ..batch(vec![Command::NoteTime(note)]) },
+        CommandBatch { proposed_at_ms: 1 << 40, ..batch(vec![Command::CorrectFloors(correction)]) },
+    ];
+
+    for (entries, newest_ms) in [(3, 1 << 50), (4, 1 << 40)] {
+        let dir = tempfile::tempdir().unwrap();
+        drop(disk(dir.path(), &batches[..entries], 2, None));
+        assert_eq!(Source::from_survivor(dir.path()).unwrap().restored.newest_ms, newest_ms);
+    }
 }
 
 #[test]
