@@ -89,6 +89,8 @@ impl KeyFloor {
         // Another node may have imported it since the call began.
         let held_now = held_keys(cluster, &names);
         let now_ms = now_ms().max(agreed_ms(cluster).await);
+        let cluster_floor = cluster.read(|state| state.timeline().floor()).map(|floor| floor.marks);
+
         // Why each key's history may be incomplete.
         let mut doubts = BTreeMap::new();
         for ImportCandidate { public_key, history, .. } in batch.iter() {
@@ -99,6 +101,10 @@ impl KeyFloor {
                     "no newer history came with it".to_owned()
                 }
                 None => "without a history".to_owned(),
+                // Our own exports raise deleted keys to the floor too, however long they have been signing elsewhere.
+                Some(history) if cluster_floor.is_some_and(|floor| ends_at(history, floor)) => {
+                    "its history is only this cluster's floor".to_owned()
+                }
                 Some(history) => match self.too_old(history, now_ms) {
                     Some(age) => format!("its history ended {age} epochs ago"),
                     None => continue,
@@ -122,7 +128,10 @@ impl KeyFloor {
             if let Some((floor, justified)) = floor.as_mut().zip(*justified) {
                 floor.source = justified;
             }
-            let needs_justified = justified.is_none() && self.needs_justified(highest_vote, history.as_ref());
+            let needs_justified = match *justified {
+                Some(justified) => cluster_floor.is_some_and(|floor| floor.source > justified),
+                None => self.needs_justified(highest_vote, history.as_ref()),
+            };
 
             let known = combined(archived.iter().filter(|one| one.public_key == *public_key).chain(&*history));
             let covered = combined(known.iter().chain(&floor.map(|floor| floor.as_import(*public_key))));
@@ -229,6 +238,11 @@ fn combined<'h>(histories: impl Iterator<Item = &'h HistoryImport>) -> Option<Hi
         add_history(&mut file, history);
     }
     file.reduce().pop()
+}
+
+fn ends_at(history: &HistoryImport, floor: Floor) -> bool {
+    history.block.is_some_and(|block| block.slot == floor.slot)
+        && history.attestation.is_some_and(|vote| vote.max_target_epoch == floor.target)
 }
 
 fn first_duty(history: &HistoryImport) -> String {

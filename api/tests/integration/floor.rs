@@ -181,6 +181,23 @@ async fn only_an_epoch_lowers_a_floor_that_lies_ahead() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn the_clusters_floor_is_no_recent_history_and_an_import_says_when_it_still_binds() {
+    let (node, router) = with(floor(Some(clock(60)), None)).await;
+    let keys = [0, 1].map(interop_secret);
+    let marks = Floor { slot: (EPOCH - 3) * 32, source: EPOCH - 4, target: EPOCH - 3 };
+    node.app.cluster.propose(vec![Command::RaiseFloor(marks)], support::LONG).await.unwrap();
+
+    let own_export = history(mainnet().1, &[keys[0].public_key()], marks.slot, marks.source, marks.target);
+    let line = &import(&router, &keys[..1], Some(&own_export)).await[0];
+    assert!(line["message"].to_string().contains("only this cluster's floor"), "{line}");
+    signs_from_the_next_epoch_on(&node, &keys[0]).await;
+
+    let body = json!({"keys": [{"secret": keys[1].expose_hex().as_str()}], "justified_epoch": EPOCH - 5});
+    let answer = post_keys(IMPORT, &body).through(&router).await;
+    assert!(answer.body.contains("cluster resume --justified-epoch"), "{}", answer.body);
+}
+
 /// An archive that knows of a vote, is unreachable, or never answers.
 enum Archive {
     Knows(u64),
