@@ -154,6 +154,12 @@ async fn on_a_stalled_chain_an_import_asks_for_the_justified_epoch_or_names_the_
     assert!(!signs(&node, &keys[0], attestation(justified, EPOCH, 9)).await);
     assert!(signs(&node, &keys[0], next_vote()).await);
 
+    // That vote is in the future, so another key has to put the stall on record.
+    let punctual = [interop_secret(2)];
+    let recent = history(mainnet().1, &[punctual[0].public_key()], 7, justified, EPOCH - 1);
+    import(&router, &punctual, Some(&recent)).await;
+    assert!(signs(&node, &punctual[0], attestation(justified, EPOCH, 9)).await);
+
     // The key manager API cannot ask.
     let answer = post_keys(KEYSTORES, &import_of(&keys[1..], None)).through(&router).await;
     assert!(answer.body.contains("cluster resume --justified-epoch"), "{}", answer.body);
