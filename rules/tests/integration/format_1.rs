@@ -384,7 +384,7 @@ fn every_record_of_version_2_is_pinned() {
     let expected: BTreeMap<String, String> = [
         (name('f', ""), variant("Raised", &fields(&["cd012c", "09", "0a"]))),
         // A restored cluster has the newest rules.
-        (name('g', ""), fields(&["c0", "c3", "c0", "c0", "c0", "c0", "c0", &fields(&["00", "90"])])),
+        (name('g', ""), fields(&["c0", "c3", "c0", "c0", "c0", "c0", "c0", &fields(&["00", "90", "00"])])),
         (name('j', &"01".repeat(8)), fields(&[&bytes(1, 8), "05", &bytes(2, 32), "03", "04"])),
         (name('n', "0000000000000004"), fields(&[&bytes(5, 16), "c2"])),
         (name('n', "000000000000012c"), fields(&["c0", "c3"])),
