@@ -54,11 +54,7 @@ impl Site {
             Kind::IdleFlood => self.idle_flood(first).await?,
             Kind::Kill => self.end(some, Signal::KILL).await?,
             Kind::Stop => self.end(some, Signal::TERM).await?,
-            Kind::Freeze => {
-                // To a process that thaws, its clocks have jumped.
-                self.jumped.extend(some);
-                self.freeze(some);
-            }
+            Kind::Freeze => self.freeze(some),
             Kind::Lag => {
                 self.end(&[first], Signal::TERM).await?;
                 self.fill_log().await;
@@ -172,6 +168,8 @@ impl Site {
     }
 
     pub fn freeze(&mut self, numbers: &[u64]) {
+        // To a process that thaws, its clocks have jumped.
+        self.jumped.extend(numbers);
         if !numbers.is_empty() {
             numbers.iter().for_each(|number| self.victim(*number).freeze(true));
             self.step(format!("freeze {numbers:?}"));
