@@ -37,7 +37,6 @@ use clap::{CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 use consigner_node::config::web3signer::{self, CommandLine};
 use exit::blocking;
 use std::ffi::OsString;
-use std::io::Write as _;
 
 /// A replicated remote signer for Ethereum validators.
 #[derive(Debug, Parser)]
@@ -158,7 +157,7 @@ pub fn main() -> ! {
     };
     let exit = result.unwrap_or_else(|error| error.report());
 
-    let _closed_by_the_reader = std::io::stdout().flush();
+    // Whoever writes to standard output flushes it. Doing so here would hang if nobody reads it.
     consigner_node::serve::exit_process(exit as u8)
 }
 
