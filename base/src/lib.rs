@@ -1,6 +1,7 @@
-//! Utilities shared by all crates: reading user-supplied files, time, retries, errors, output and spans.
+//! Utilities shared by all crates: reading user-supplied files, connecting by name, time, retries, errors, output and spans.
 
 pub mod backoff;
+pub mod dial;
 pub mod error;
 pub mod file;
 pub mod output;

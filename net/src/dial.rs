@@ -1,4 +1,4 @@
-//! Opens outgoing connections (TCP with no delay, then TLS), and closes those whose server is no longer trusted.
+//! Starts TLS on outgoing connections, and closes those whose server is no longer trusted.
 
 use std::fmt::Display;
 use std::io;
@@ -7,19 +7,11 @@ use std::sync::Arc;
 use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
 use crate::tls::capture;
 use crate::tls::outgoing::{SERVER_PROOF, ServerProof};
-
-/// Tries every address that `host_port` resolves to, in turn.
-pub(crate) async fn tcp(host_port: &str) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect(host_port).await?;
-    stream.set_nodelay(true)?;
-    Ok(stream)
-}
 
 /// Runs the client handshake and verifies the server as `server_name`. Pass the proof to [`while_trusted`].
 pub(crate) async fn tls<I: AsyncRead + AsyncWrite + Unpin>(

@@ -7,6 +7,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use consigner_base::dial::tcp_within;
 use http::Request;
 use http_body_util::Full;
 use hyper::body::Incoming;
@@ -127,8 +128,7 @@ pub(super) async fn connect_patiently(target: &Target) -> Result<Connected, Chan
 }
 
 async fn tcp(target: &Target, limit: Duration) -> io::Result<Either<TcpStream, Tunnel>> {
-    let dialled = timeout(limit, dial::tcp(&target.addr)).await;
-    dialled.unwrap_or_else(|_| Err(timed_out("TCP connect"))).map(Either::Left)
+    tcp_within(&target.addr, limit).await.map(Either::Left)
 }
 
 /// Returns only after the server's first HTTP/2 frame arrived. In TLS 1.3 a client's handshake is over before the server

@@ -84,7 +84,7 @@ impl HttpsClient {
 
     /// Sends a request and reads the whole response within `deadline`, redirects included. A status of 4xx or 5xx is
     /// not an error. A `Host` among `headers` replaces the one from the URL. A request that a kept-alive connection
-    /// never accepted is sent on another one.
+    /// never accepted is sent on another one. The first lookup of a name does not count against the deadline.
     pub async fn request(
         &self,
         method: Method,
@@ -93,8 +93,11 @@ impl HttpsClient {
         body: Bytes,
         deadline: Duration,
     ) -> Result<Response, ClientError> {
+        let mut target = Target::parse(url)?;
+        let prepared = consigner_base::dial::prepare(&target.host_port()).await;
+        prepared.map_err(|source| ClientError::Connect { url: target.to_string(), source })?;
+
         let call = async {
-            let mut target = Target::parse(url)?;
             let mut headers: HeaderMap = headers.iter().cloned().collect();
             for _ in 0..=REDIRECTS_MAX {
                 let response = self.send(&method, &target, &headers, body.clone()).await?;

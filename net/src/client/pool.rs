@@ -64,7 +64,7 @@ impl Pool {
 
     pub(super) async fn connect(&self, target: &Target) -> Result<Sender, ClientError> {
         let unreachable = |source| ClientError::Connect { url: target.to_string(), source };
-        let stream = dial::tcp(&target.host_port()).await.map_err(unreachable)?;
+        let stream = consigner_base::dial::tcp(&target.host_port()).await.map_err(unreachable)?;
         if !target.is_tls {
             return begin(stream, target, None).await.map_err(|error| ClientError::from_hyper(target, error));
         }

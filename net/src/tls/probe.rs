@@ -2,6 +2,7 @@
 
 use super::info::CertificateInfo;
 use super::protocol::TlsVersion;
+use consigner_base::dial;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::version::{TLS12, TLS13};
@@ -9,7 +10,6 @@ use rustls::{ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
 /// How far a handshake got.
@@ -28,7 +28,7 @@ pub async fn anonymous(address: &str, host: &str, version: TlsVersion, deadline:
     let handshake = async {
         let builder = ClientConfig::builder_with_provider(default_provider().into()).with_protocol_versions(&[version]);
         let config = builder.ok()?.dangerous().with_custom_certificate_verifier(recorder.clone()).with_no_client_auth();
-        let stream = TcpStream::connect(address).await.ok()?;
+        let stream = dial::tcp(address).await.ok()?;
         let name = ServerName::try_from(host.to_owned()).unwrap_or(stream.peer_addr().ok()?.ip().into());
         TlsConnector::from(Arc::new(config)).connect(name, stream).await.ok()
     };

@@ -2,6 +2,7 @@
 
 use crate::cluster::Cluster;
 use crate::peer::wire;
+use consigner_base::dial;
 use consigner_net::tunnel_behind;
 use http::{HeaderMap, Request, StatusCode};
 use hyper::body::Incoming;
@@ -98,7 +99,7 @@ pub async fn lend_tunnels(cluster: Cluster) {
                 continue;
             }
             lent.insert(id, Instant::now());
-            let Ok(Some(addr)) = tokio::net::lookup_host(&member.peer_addr).await.map(|mut found| found.next()) else {
+            let Ok(Some(addr)) = dial::resolve(&member.peer_addr).await.map(|found| found.first().copied()) else {
                 continue;
             };
             if let Ok(tunnel) = links.tunnel((id, member, channel), cluster.node_id(), None).await {

@@ -8,6 +8,7 @@ use crate::peer::wire;
 use crate::restore::check_clock;
 use bytes::Bytes;
 use consigner_base::bail;
+use consigner_base::dial;
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_net::tls::ClientConfig;
 use consigner_rules::codec;
@@ -75,6 +76,11 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Fou
         (HeaderName::from_static(wire::HEADER_CLUSTER), mine),
     ];
     let body = Bytes::from(codec::encode(&()));
+
+    // A slow name server must not make a running node look absent.
+    if dial::prepare(peer_addr).await.is_err() {
+        return Found::Nobody;
+    }
     match channel.call(wire::WHO, &headers, body, DEADLINE, wire::BODY_BYTES_MAX).await {
         // A node of another cluster refuses this one and names its own.
         Ok((_, said)) if String::from_utf8_lossy(&said).contains(&cluster.to_string()) => Found::OldCluster(who),
@@ -97,7 +103,7 @@ pub async fn is_other_machine_at(address: &str) -> bool {
 }
 
 async fn connect(address: &str) -> Option<TcpStream> {
-    tokio::time::timeout(DEADLINE, TcpStream::connect(address)).await.ok()?.ok()
+    dial::tcp_within(address, DEADLINE).await.ok()
 }
 
 impl Cluster {

@@ -5,12 +5,12 @@ pub mod judge;
 #[cfg(test)]
 mod tests;
 
+use consigner_base::dial;
 use consigner_net::tls::probe::anonymous;
 use consigner_net::tls::{CertificateInfo, TlsVersion};
 use std::io;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
-use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 /// The deadline of one probe; a listener answers in milliseconds.
@@ -36,7 +36,7 @@ pub struct ProbeResult {
 
 /// Probes one listener; fails if nothing listens there.
 pub async fn look(address: &str, host: &str) -> io::Result<ProbeResult> {
-    timeout(DEADLINE, TcpStream::connect(address)).await??;
+    dial::tcp_within(address, DEADLINE).await?;
     let tls12 = anonymous(address, host, TlsVersion::Tls12, DEADLINE).await;
     let tls13 = anonymous(address, host, TlsVersion::Tls13, DEADLINE).await;
     let mut weak = Vec::new();
@@ -61,7 +61,7 @@ pub async fn look(address: &str, host: &str) -> io::Result<ProbeResult> {
 /// Sends a request over a new connection and returns the beginning of the answer.
 async fn exchange(address: &str, request: &[u8], bytes_max: u64) -> Option<Vec<u8>> {
     let exchange = async {
-        let mut stream = TcpStream::connect(address).await?;
+        let mut stream = dial::tcp(address).await?;
         stream.write_all(request).await?;
         let mut answer = Vec::new();
         stream.take(bytes_max).read_to_end(&mut answer).await.map(|_| answer)

@@ -1,0 +1,198 @@
+//! Opens TCP connections by name, so that one dead name server or one dead address stops nothing.
+//!
+//! Every connection looks its name up again, which finds a host that has moved. If that is slow or fails, it uses the
+//! addresses that the name had before. A lookup has its own thread and outlives callers that give up.
+
+use futures::future::{BoxFuture, FutureExt as _, Shared};
+use futures::stream::{FuturesUnordered, StreamExt as _};
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+use tokio::net::TcpStream;
+use tokio::sync::oneshot;
+use tokio::time::{Instant, timeout, timeout_at};
+
+/// How long a lookup may run before the remembered addresses are used.
+const LOOKUP_HEAD_START: Duration = Duration::from_millis(50);
+
+/// For a name without remembered addresses. The resolver waits 5 s for each dead name server, and knows up to three.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
+
+/// How long an address is tried alone before the next one joins (RFC 8305, section 5).
+const ATTEMPT_DELAY: Duration = Duration::from_millis(100);
+
+/// Far more than the members and services of a node.
+const NAMES_MAX: usize = 1024;
+
+static NAMES: Mutex<BTreeMap<String, Arc<Name>>> = Mutex::new(BTreeMap::new());
+
+/// The addresses of `HOST:PORT`, starting with the one that last worked.
+pub async fn resolve(host_port: &str) -> io::Result<Vec<SocketAddr>> {
+    match host_port.parse() {
+        Ok(address) => Ok(vec![address]),
+        Err(_) => Name::of(host_port).resolve().await,
+    }
+}
+
+/// Waits for the first lookup of a name. Call this before a deadline starts: afterwards [`tcp`] needs no name server.
+pub async fn prepare(host_port: &str) -> io::Result<()> {
+    if host_port.parse::<SocketAddr>().is_err() && Name::of(host_port).lock().addresses.is_empty() {
+        resolve(host_port).await?;
+    }
+    Ok(())
+}
+
+/// Connects to the first address of `HOST:PORT` that accepts.
+pub async fn tcp(host_port: &str) -> io::Result<TcpStream> {
+    let stream = match host_port.parse::<SocketAddr>() {
+        Ok(address) => TcpStream::connect(address).await?,
+        Err(_) => Name::of(host_port).connect(TcpStream::connect).await?,
+    };
+
+    stream.set_nodelay(true)?;
+    Ok(stream)
+}
+
+/// [`tcp`] within a time limit, which does not include the first lookup of the name.
+pub async fn tcp_within(host_port: &str, limit: Duration) -> io::Result<TcpStream> {
+    prepare(host_port).await?;
+
+    let timed_out = |_| io::Error::new(io::ErrorKind::TimedOut, "TCP connect took too long");
+    timeout(limit, tcp(host_port)).await.map_err(timed_out)?
+}
+
+struct Name {
+    /// Blocks.
+    query: Box<dyn Fn() -> io::Result<Vec<SocketAddr>> + Send + Sync>,
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    /// From the last lookup that succeeded.
+    addresses: Vec<SocketAddr>,
+    last_worked: Option<SocketAddr>,
+    running: Option<Lookup>,
+}
+
+#[derive(Clone)]
+struct Lookup {
+    started: Instant,
+    done: Shared<BoxFuture<'static, Result<(), String>>>,
+}
+
+impl Name {
+    fn of(host_port: &str) -> Arc<Self> {
+        let mut names = NAMES.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(name) = names.get(host_port) {
+            return Arc::clone(name);
+        }
+        if names.len() >= NAMES_MAX {
+            names.pop_first();
+        }
+
+        let target = host_port.to_owned();
+        let name = Self::new(move || Ok(target.to_socket_addrs()?.collect()));
+        names.insert(host_port.to_owned(), Arc::clone(&name));
+        name
+    }
+
+    fn new(query: impl Fn() -> io::Result<Vec<SocketAddr>> + Send + Sync + 'static) -> Arc<Self> {
+        Arc::new(Self { query: Box::new(query), state: Mutex::default() })
+    }
+
+    async fn connect<S, F>(self: &Arc<Self>, connect: impl Fn(SocketAddr) -> F) -> io::Result<S>
+    where
+        F: Future<Output = io::Result<S>>,
+    {
+        let known = self.resolve().await?;
+
+        // A slow lookup may yet show that the host has moved.
+        let running = self.lock().running.clone();
+        let at_new_addresses = async {
+            running?.done.await.ok()?;
+            let mut addresses = self.addresses();
+            addresses.retain(|address| !known.contains(address));
+            race(&addresses, &connect).await.ok()
+        };
+        let (address, stream) = tokio::select! {
+            connected = race(&known, &connect) => connected?,
+            Some(connected) = at_new_addresses => connected,
+        };
+
+        self.lock().last_worked = Some(address);
+        Ok(stream)
+    }
+
+    async fn resolve(self: &Arc<Self>) -> io::Result<Vec<SocketAddr>> {
+        let Lookup { started, done } = self.start_lookup()?;
+
+        if self.lock().addresses.is_empty() {
+            let result = timeout(LOOKUP_TIMEOUT, done).await.unwrap_or_else(|_| Err("no name server answers".into()));
+            result.map_err(|why| io::Error::other(format!("the name does not resolve: {why}")))?;
+        } else {
+            let _slow_or_failed = timeout_at(started + LOOKUP_HEAD_START, done).await;
+        }
+        Ok(self.addresses())
+    }
+
+    /// Joins the running lookup, if there is one.
+    fn start_lookup(self: &Arc<Self>) -> io::Result<Lookup> {
+        let mut state = self.lock();
+        if let Some(running) = &state.running {
+            return Ok(running.clone());
+        }
+
+        let (sender, receiver) = oneshot::channel();
+        let name = Arc::clone(self);
+        std::thread::Builder::new().name("lookup".to_owned()).spawn(move || {
+            let result = (name.query)();
+            let mut state = name.lock();
+            state.running = None;
+            sender.send(result.map(|addresses| state.addresses = addresses).map_err(|error| error.to_string()))
+        })?;
+
+        let done = receiver.map(|result| result.unwrap_or_else(|error| Err(error.to_string()))).boxed().shared();
+        Ok(state.running.insert(Lookup { started: Instant::now(), done }).clone())
+    }
+
+    fn addresses(&self) -> Vec<SocketAddr> {
+        let state = self.lock();
+        let mut addresses = state.addresses.clone();
+        addresses.sort_by_key(|address| Some(*address) != state.last_worked);
+        addresses
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Starts the next attempt whenever one fails or is slow, and returns the first that succeeds.
+async fn race<S, F>(addresses: &[SocketAddr], connect: &impl Fn(SocketAddr) -> F) -> io::Result<(SocketAddr, S)>
+where
+    F: Future<Output = io::Result<S>>,
+{
+    let mut untried = addresses.iter();
+    let mut attempts = FuturesUnordered::new();
+    let mut failure = io::Error::other("the name has no address");
+
+    loop {
+        if let Some(&address) = untried.next() {
+            attempts.push(async move { connect(address).await.map(|stream| (address, stream)) });
+        }
+
+        match timeout(ATTEMPT_DELAY, attempts.next()).await {
+            Ok(Some(Ok(connected))) => return Ok(connected),
+            // A refusal shows that the process is gone, which says more than an unreachable network.
+            Ok(Some(Err(error))) if failure.kind() != io::ErrorKind::ConnectionRefused => failure = error,
+            Ok(Some(Err(_))) | Err(_) => {}
+            Ok(None) => return Err(failure),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;
