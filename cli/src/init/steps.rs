@@ -2,7 +2,7 @@
 
 use super::holder::Holder;
 use super::plan::{Node, Plan, SEALING_KEY, Sealer};
-use super::texts::{HAPROXY_FILE, PROFILE_FILE, config_file, word};
+use super::texts::{HAPROXY_FILE, PROFILE_FILE, config_file, uses_ipv6, word};
 use crate::output;
 use std::net::IpAddr;
 use std::path::Path;
@@ -37,6 +37,11 @@ impl Steps<'_> {
         output::print_table(&["WRITTEN", "FOR"], rows);
         output::line("\nKeep the directory secret, and offline once the cluster runs.");
         output::line(&format!("Nodes take connections only from {} (--allow).", plan.allow.join(", ")));
+        if !uses_ipv6(plan) && plan.nodes.iter().any(|node| node.host.own_address().is_none()) {
+            output::line(
+                "They listen on IPv4 only. For hosts without it, give --allow an IPv6 network, such as fc00::/7.",
+            );
+        }
         if let Some(until) = until {
             let dir = word(&self.dir.to_string_lossy());
             output::line(&format!("Certificates end at {until}; `consigner init renew --dir {dir}` renews them."));

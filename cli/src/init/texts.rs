@@ -17,6 +17,14 @@ const HAPROXY_EXAMPLE: &str = include_str!("../../../deploy/haproxy/haproxy.cfg"
 /// Where the example expects the balancer's certificates.
 const HAPROXY_CERTIFICATES: &str = "/etc/haproxy/consigner";
 
+/// Follows the servers, if some of them are named.
+const HAPROXY_RESOLVERS: &str = "    # HAProxy's resolver follows DNS, but reads neither /etc/hosts nor search domains.
+    # The backups cover such names, and an outage of DNS, with the addresses that they had at the start.
+    option allbackups
+
+resolvers dns
+    parse-resolv-conf";
+
 const SCRIPT_MODE: u32 = 0o755;
 
 pub(super) fn config_file(node: &Node) -> String {
@@ -100,7 +108,7 @@ fn listen_address(plan: &Plan, node: &Node) -> IpAddr {
     node.host.own_address().unwrap_or(any)
 }
 
-fn uses_ipv6(plan: &Plan) -> bool {
+pub(super) fn uses_ipv6(plan: &Plan) -> bool {
     plan.allow.iter().any(|network| network.contains(':'))
 }
 
@@ -181,7 +189,8 @@ pub(super) fn haproxy(plan: &Plan, dir: &Path) -> String {
     };
     let head = "# Layer-4 HAProxy for a Consigner cluster: routes to any ready node, and passes TLS through untouched.";
     let body = HAPROXY_EXAMPLE.lines().skip_while(|line| line.starts_with('#')).filter_map(adapted);
-    let lines = [head.to_owned()].into_iter().chain(body).chain(plan.nodes.iter().map(server));
+    let resolvers = plan.nodes.iter().any(|node| node.host.address().is_none()).then(|| HAPROXY_RESOLVERS.to_owned());
+    let lines = [head.to_owned()].into_iter().chain(body).chain(plan.nodes.iter().map(server)).chain(resolvers);
     lines.map(|line| line + "\n").collect()
 }
 
@@ -197,13 +206,16 @@ fn server(node: &Node) -> String {
                 api_name(node)
             )
         }
-        // One name that does not resolve must not keep the balancer from starting.
-        None => format!(
-            "    server {} {} verifyhost {name} check-sni {name} init-addr libc,none",
-            node.name(),
-            host.authority(),
-            name = host.name
-        ),
+        None => {
+            let name = node.name();
+            let target = format!("{} verifyhost {host} check-sni {host}", host.authority(), host = host.name);
+
+            // With `none`, a name that does not resolve does not keep the balancer from starting.
+            format!(
+                "    server {name} {target} init-addr none resolvers dns resolve-prefer ipv4 resolve-opts allow-dup-ip\n    \
+                 server {name}-fixed {target} init-addr libc,none backup"
+            )
+        }
     }
 }
 

@@ -34,6 +34,14 @@ fn hosts_of_every_form_get_files_that_pass_the_checks() {
         &["\"203.0.113.5:9001\"", "\"fc00::/7\", \"203.0.113.5\"]"],
     );
     assert_says(&site.read("cluster/admin/profile.yaml"), &["4,node4,[fd00::4]:9201,https://[fd00::4]:9200"]);
+    assert_says(
+        &site.read("cluster/haproxy/haproxy.cfg"),
+        &[
+            "node1.example init-addr none resolvers dns",
+            "node1.example init-addr libc,none backup",
+            "\nresolvers dns\n",
+        ],
+    );
 }
 
 #[test]
