@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use consigner_base::pem;
 use rustls::crypto::aws_lc_rs;
-use rustls_pki_types::UnixTime;
 
 use crate::oauth::{KeySet, Keys, OAuth, REFRESH_MAX};
 use crate::peer::{PeerCertificate, describe};
@@ -46,7 +45,7 @@ pub fn known_clients(bytes: &[u8]) {
     let (text, leaf) = bytes.split_at(bytes.iter().position(|byte| *byte == 0).unwrap_or(bytes.len()));
     let Ok(known) = KnownClients::parse(Path::new("fuzz.txt"), text) else { return };
     let leaf = leaf.strip_prefix(&[0]).unwrap_or(leaf).into();
-    let _verdict = known.check(&leaf, UnixTime::since_unix_epoch(Duration::from_secs(NOW)));
+    let _verdict = known.check(&leaf);
 }
 
 /// A PKCS#12 file.

@@ -45,7 +45,7 @@ pub struct PeerCertificate {
     pub uris: Vec<String>,
     /// SHA-256 over the DER form.
     pub fingerprint_sha256: [u8; 32],
-    /// End of validity, in seconds since 1970.
+    /// End of validity, in seconds since 1970; `i64::MAX` for a pinned certificate, whose dates do not count.
     pub not_after_unix: i64,
     /// Whether the listener's admin CA ([`crate::tls::ListenerTls::admin_ca`]) issued it; false if there is none. Checked
     /// again after a reload: a connection that loses this is cut, one that gains it has it from its next request on.
@@ -56,6 +56,11 @@ impl PeerCertificate {
     /// The name for logs, records and memberships: the common name, else the SHA-256 fingerprint.
     pub fn name(&self) -> String {
         self.common_name.clone().unwrap_or_else(|| hex::encode(self.fingerprint_sha256))
+    }
+
+    /// When the listener will stop accepting it, in seconds since 1970.
+    pub fn expiry(&self) -> Option<i64> {
+        (self.not_after_unix != i64::MAX).then_some(self.not_after_unix)
     }
 
     /// Extracts the names from a verified leaf. [`Self::from_admin_ca`] stays false, because a leaf alone does not

@@ -86,7 +86,5 @@ fn client_certificates(admin: &Admin, sight: &Sight<'_>) -> impl Iterator<Item =
     let own_name = admin.caller.name();
     let others = recent.into_iter().map(|recent| recent.caller).filter(move |caller| caller.name() != own_name);
     let all = others.map(|caller| (caller, "client certificate")).chain([(admin.caller.clone(), "your certificate")]);
-    all.filter_map(|(caller, what)| {
-        Some((caller.name(), what.to_owned(), caller.peer.certificate.as_ref()?.not_after_unix))
-    })
+    all.filter_map(|(caller, what)| Some((caller.name(), what.to_owned(), caller.peer.certificate.as_ref()?.expiry()?)))
 }

@@ -129,9 +129,14 @@ async fn handshake(
     let chain = session.peer_certificates().unwrap_or_default().to_vec();
     let certificate = match (chain.first(), tls.settings().client_auth) {
         (Some(leaf), _) => {
-            let certificate = PeerCertificate::parse(leaf).map_err(|why| refused(why.to_string()))?;
-            let from_admin_ca = tls.in_use().side.clients.is_admin(&chain);
-            Some(Arc::new(PeerCertificate { from_admin_ca, ..certificate }))
+            let mut certificate = PeerCertificate::parse(leaf).map_err(|why| refused(why.to_string()))?;
+            let verifier = &tls.in_use().side.clients;
+            certificate.from_admin_ca = verifier.is_admin(&chain);
+            // An administrator's rights come from the CA, and end with the certificate.
+            if verifier.is_pinned(leaf) && !certificate.from_admin_ca {
+                certificate.not_after_unix = i64::MAX;
+            }
+            Some(Arc::new(certificate))
         }
         (None, ClientAuth::Optional) => None,
         // The verifier demands one already; this is a second line of defence.

@@ -5,19 +5,18 @@
 //! teku1 8E:E0:85:9F:FC:2E:2F:21:31:46:0B:82:4C:A6:88:AB:30:34:9A:C6:EA:4F:04:31:ED:0F:69:A7:B5:C2:2F:A7
 //! ```
 //!
-//! The fingerprint names one certificate, so it needs no CA; common name and validity are checked beside it.
+//! The fingerprint names one certificate, so it needs no CA. As in Web3Signer, only the common name is checked
+//! beside it: not its dates, its purpose or its X.509 version.
 
 use std::path::Path;
 use std::sync::Arc;
-use std::time::Duration;
 
 use consigner_base::text;
 use rustls::{CertificateError, Error, OtherError};
-use rustls_pki_types::{CertificateDer, UnixTime};
+use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::prelude::FromDer as _;
-use x509_parser::time::ASN1Time;
 
 use super::{TlsError, certificates};
 use crate::peer::common_name;
@@ -73,8 +72,8 @@ impl KnownClients {
         Ok(Self { pinned })
     }
 
-    /// Whether this certificate is pinned, under its own name, and valid now.
-    pub(crate) fn check(&self, leaf: &CertificateDer<'_>, now: UnixTime) -> Result<(), Error> {
+    /// Whether this certificate is pinned under its own name.
+    pub(crate) fn check(&self, leaf: &CertificateDer<'_>) -> Result<(), Error> {
         let fingerprint: [u8; 32] = Sha256::digest(leaf).into();
         let mut same = self.pinned.iter().filter(|pinned| pinned.fingerprint == fingerprint).peekable();
         if same.peek().is_none() {
@@ -84,19 +83,6 @@ impl KnownClients {
         let own = common_name(&parsed).ok().flatten();
         if !own.is_some_and(|own| same.any(|pinned| pinned.common_name == comparable(&own))) {
             return Err(unusable("listed under another common name"));
-        }
-        let validity = parsed.validity();
-        let not_before = unix(validity.not_before);
-        let not_after = unix(validity.not_after);
-        if now > not_after {
-            return Err(CertificateError::ExpiredContext { time: now, not_after }.into());
-        }
-        if now < not_before {
-            return Err(CertificateError::NotValidYetContext { time: now, not_before }.into());
-        }
-        let usage = parsed.extended_key_usage().map_err(|_| CertificateError::BadEncoding)?;
-        if usage.is_some_and(|usage| !usage.value.client_auth && !usage.value.any) {
-            return Err(CertificateError::InvalidPurpose.into());
         }
         Ok(())
     }
@@ -129,11 +115,6 @@ fn digits(fingerprint: &str) -> String {
 /// People put a name with spaces in quotes.
 fn comparable(name: &str) -> String {
     name.trim().trim_matches(['"', '\'']).to_lowercase()
-}
-
-/// Nothing was valid before 1970.
-fn unix(time: ASN1Time) -> UnixTime {
-    UnixTime::since_unix_epoch(Duration::from_secs(u64::try_from(time.timestamp()).unwrap_or_default()))
 }
 
 fn unusable(reason: &'static str) -> Error {

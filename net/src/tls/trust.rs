@@ -15,13 +15,19 @@ use std::cell::Cell;
 use std::sync::Arc;
 
 use rustls::client::danger::HandshakeSignatureValid;
-use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature};
+use rustls::crypto::{
+    CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
+    verify_tls13_signature_with_raw_key,
+};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     CertRevocationListError, CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
 };
-use rustls_pki_types::{CertificateDer, UnixTime};
+use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
+use webpki::RawPublicKeyEntity;
+use x509_parser::certificate::X509Certificate;
+use x509_parser::prelude::FromDer as _;
 
 use super::capture;
 use super::certificates::{self, Authorities};
@@ -93,6 +99,17 @@ impl ClientVerifier {
         self.verify_client_cert(leaf, intermediates, UnixTime::now()).map(drop)
     }
 
+    /// Whether the known-clients file names this certificate.
+    pub(crate) fn is_pinned(&self, leaf: &CertificateDer<'_>) -> bool {
+        self.known.as_ref().is_some_and(|known| known.check(leaf).is_ok())
+    }
+
+    /// The bare key of a pinned certificate: webpki cannot read one of version 1 or with an unknown critical extension.
+    fn pinned_key<'c>(&self, leaf: &'c CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'c>> {
+        let (_, parsed) = self.is_pinned(leaf).then(|| X509Certificate::from_der(leaf))?.ok()?;
+        Some(parsed.tbs_certificate.subject_pki.raw.into())
+    }
+
     /// Whether a CA of the administrators issued this chain, and has not revoked it.
     pub(crate) fn is_admin(&self, chain: &[CertificateDer<'_>]) -> bool {
         let Some((leaf, intermediates)) = chain.split_first() else { return false };
@@ -153,7 +170,7 @@ impl ClientCertVerifier for ClientVerifier {
         if is_revoked(&why) || self.revoked.has(end_entity) {
             return Err(CertificateError::Revoked.into());
         }
-        match known.check(end_entity, now) {
+        match known.check(end_entity) {
             Ok(()) => Ok(ClientCertVerified::assertion()),
             // Not pinned, so the CA's error is the more useful one.
             Err(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure)) => Err(why),
@@ -167,7 +184,19 @@ impl ClientCertVerifier for ClientVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, cert, dss, &self.algorithms)
+        let Some(key) = self.pinned_key(cert) else {
+            return verify_tls12_signature(message, cert, dss, &self.algorithms);
+        };
+        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
+
+        // In TLS 1.2 a scheme does not name the curve, so it stands for several algorithms.
+        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme);
+        let mut algorithms = schemes.flat_map(|(_, algorithms)| *algorithms);
+        if algorithms.any(|algorithm| key.verify_signature(*algorithm, message, dss.signature()).is_ok()) {
+            Ok(HandshakeSignatureValid::assertion())
+        } else {
+            Err(CertificateError::BadSignature.into())
+        }
     }
 
     fn verify_tls13_signature(
@@ -176,7 +205,10 @@ impl ClientCertVerifier for ClientVerifier {
         cert: &CertificateDer<'_>,
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, cert, dss, &self.algorithms)
+        match self.pinned_key(cert) {
+            Some(key) => verify_tls13_signature_with_raw_key(message, &key, dss, &self.algorithms),
+            None => verify_tls13_signature(message, cert, dss, &self.algorithms),
+        }
     }
 
     fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {

@@ -18,6 +18,7 @@ use consigner_net::{ClientTls, HttpsClient, OnRefusal, ReloadableTls, TlsError};
 use http::Method;
 use rcgen::KeyUsagePurpose;
 use rcgen::{BasicConstraints, CertificateParams, ExtendedKeyUsagePurpose, IsCa};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::{TLS12, TLS13};
 use rustls::{ClientConfig, ProtocolVersion, RootCertStore};
 use rustls_pki_types::pem::PemObject as _;
@@ -52,10 +53,10 @@ fn self_signed(pki: &Pki, name: &str) -> Identity {
 async fn known_clients_need_no_ca_and_nobody_else_gets_in() {
     let (pki, elsewhere) = (Pki::new(), Pki::new());
     let (pinned, namesake) = (self_signed(&pki, "teku 1"), self_signed(&elsewhere, "teku 1"));
-    let unusable = |name: &str, change: &dyn Fn(&mut CertificateParams)| pki.self_signed(name, change);
-    let expired = unusable("late", &|params| params.not_after = rcgen::date_time_ymd(2021, 1, 1));
-    let early = unusable("early", &|params| params.not_before = rcgen::date_time_ymd(2400, 1, 1));
-    let misused = unusable("misused", &|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
+    let changed = |name: &str, change: &dyn Fn(&mut CertificateParams)| pki.self_signed(name, change);
+    let expired = changed("late", &|params| params.not_after = rcgen::date_time_ymd(2021, 1, 1));
+    let early = changed("early", &|params| params.not_before = rcgen::date_time_ymd(2400, 1, 1));
+    let misused = changed("misused", &|params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
     let renamed = self_signed(&pki, "renamed");
     let file = ["# our clients\n\n".to_owned(), line("teku 1", &pinned)]
         .into_iter()
@@ -73,10 +74,10 @@ async fn known_clients_need_no_ca_and_nobody_else_gets_in() {
     for only in [&TLS12, &TLS13] {
         let (answer, ..) = visit(server.addr, pki.raw_client(Some(&pinned), &[only])).await.unwrap();
         assert!(answer.contains("peer: teku 1\r\n"), "{answer}");
+        for identity in [&expired, &early, &misused] {
+            visit(server.addr, pki.raw_client(Some(identity), &[only])).await.expect("Web3Signer accepts it");
+        }
         for (identity, reason) in [
-            (Some(&expired), "expired"),
-            (Some(&early), "not valid yet"),
-            (Some(&misused), "InvalidPurpose"),
             (Some(&renamed), "listed under another common name"),
             (Some(&namesake), "CN=teku 1"),
             (Some(&pki.issue("of-the-ca")), "CN=of-the-ca"),
@@ -86,6 +87,32 @@ async fn known_clients_need_no_ca_and_nobody_else_gets_in() {
             until("the refusal", async || !told.lock().unwrap().is_empty()).await;
             let said = told.lock().unwrap().pop().unwrap();
             assert!(said.contains(reason), "{reason:?} is missing in {said}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_pinned_certificate_that_webpki_cannot_read_gets_in_only_with_its_key() {
+    let pki = Pki::new();
+    let pinned = pki.self_signed("odd", |params| {
+        let mut unknown = rcgen::CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![5, 0]);
+        unknown.set_criticality(true);
+        params.custom_extensions.push(unknown);
+    });
+    let known = write(&pki, "known.txt", &line("odd", &pinned));
+    let tls = load(&pki, |tls| tls.trust = ClientTrust::KnownClients(known)).unwrap();
+    let server = open(config("odd", Some(tls))).await;
+
+    let thief = self_signed(&pki, "thief");
+    for version in [&TLS12, &TLS13] {
+        for (key, is_accepted) in [(&pinned.key, true), (&thief.key, false)] {
+            let mut client = ClientConfig::clone(&pki.raw_client(None, &[version]));
+            let key = PrivateKeyDer::from_pem_file(key).unwrap();
+            let key = client.crypto_provider().key_provider.load_private_key(key).unwrap();
+            let identity = CertifiedKey::new(vec![CertificateDer::from_pem_file(&pinned.cert).unwrap()], key);
+            client.client_auth_cert_resolver = Arc::new(SingleCertAndKey::from(identity));
+
+            assert_eq!(visit(server.addr, Arc::new(client)).await.is_ok(), is_accepted, "{version:?}");
         }
     }
 }
