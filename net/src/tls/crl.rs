@@ -15,6 +15,7 @@ use std::sync::Arc;
 use consigner_base::pem;
 use rustls::crypto::CryptoProvider;
 use rustls::server::WebPkiClientVerifier;
+use rustls::{CertificateError, Error, OtherError};
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{ParsedExtension, X509Extension};
@@ -26,6 +27,7 @@ use x509_parser::revocation_list::CertificateRevocationList;
 use super::certificates::Authorities;
 use super::expiry::{Expiry, ExpiryKind};
 use super::{StaleCrl, TlsError};
+use crate::error::Invalid;
 
 /// By how much the clock of a CA may be ahead, in seconds.
 const CLOCK_SKEW_MAX_S: i64 = 300;
@@ -303,7 +305,27 @@ fn warn_of_uncovered(authorities: &Authorities, lists: &[Crl]) {
         let signer = Signer::Trusted(public_key(&parsed));
         if !lists.iter().any(|list| list.signer == signer && list.issuer == parsed.subject().as_raw()) {
             let subject = parsed.subject().to_string();
-            tracing::warn!(subject, "no revocation list of this CA: certificates that it issued itself are refused");
+            tracing::warn!(
+                subject,
+                "no revocation list of this CA: every certificate below it is refused; add its list"
+            );
         }
     }
+}
+
+/// webpki does not say for which CA of a chain it lacks a list. Other errors are returned as they are.
+pub(super) fn name_missing_lists<'c>(
+    error: Error,
+    chain: impl Iterator<Item = &'c CertificateDer<'c>>,
+    list_issuers: &[String],
+) -> Error {
+    if error != CertificateError::UnknownRevocationStatus.into() {
+        return error;
+    }
+
+    let mut issuers = chain.filter_map(|der| Some(X509Certificate::from_der(der).ok()?.1.issuer().to_string()));
+    issuers.find(|issuer| !list_issuers.contains(issuer)).map_or(error, |issuer| {
+        let reason = Invalid(format!("no revocation list of {issuer}: add it to the listener's `crl`"));
+        CertificateError::Other(OtherError(Arc::new(reason))).into()
+    })
 }

@@ -48,6 +48,8 @@ pub(crate) struct ClientVerifier {
     admins: Vec<Arc<dyn ClientCertVerifier>>,
     known: Option<KnownClients>,
     pub(super) revoked: RevokedSerials,
+    /// The names of the CAs that have a revocation list.
+    list_issuers: Vec<String>,
     /// Empty if certificates are pinned: a client that is sent CA names may withhold a certificate of another issuer
     /// (Java does).
     hints: Vec<DistinguishedName>,
@@ -87,6 +89,7 @@ impl ClientVerifier {
             admins: admins.map(verifiers).transpose()?.unwrap_or_default(),
             known: known_clients.map(|path| KnownClients::load(path)).transpose()?,
             revoked: crls.named(),
+            list_issuers: crls.expiries.iter().map(|list| list.subject.clone()).collect(),
             hints: all.filter(|_| known_clients.is_none()).map(|all| all.store.subjects()).unwrap_or_default(),
             client_auth: tls.client_auth,
             algorithms: provider.signature_verification_algorithms,
@@ -163,6 +166,7 @@ impl ClientCertVerifier for ClientVerifier {
         let all = self.clients.iter().chain(&self.admins);
         let by_ca = combine_verdicts(all.map(|ca| ca.verify_client_cert(end_entity, intermediates, now)));
         let Err(why) = by_ca else { return Ok(ClientCertVerified::assertion()) };
+        let why = crl::name_missing_lists(why, [end_entity].into_iter().chain(intermediates), &self.list_issuers);
         let Some(known) = &self.known else { return Err(why) };
         // The caller can choose why the CAs refused: an expired junk intermediate hides a revocation. So look it up
         // directly, but only after the CAs' verdicts, because this lookup goes by issuer name and two CAs may share

@@ -4,7 +4,7 @@ use crate::doctor::report::Verdict;
 use consigner_base::error::one_line;
 use consigner_base::{pem, time};
 use consigner_net::ReloadableTls;
-use consigner_net::tls::{CertificateInfo, Expiry, ExpiryKind, ServerIdentity};
+use consigner_net::tls::{CertificateInfo, Expiry, ExpiryKind, ServerIdentity, Side, verify_chain};
 use consigner_node::config::{Config, Listener, ListenerName};
 use consigner_node::serve::preflight::{host_of, usage_flaws};
 use std::path::PathBuf;
@@ -195,14 +195,42 @@ pub fn admin_ca(config: &Config) -> Verdict {
 
 /// Whether a client's certificate can be revoked.
 pub fn revocation(config: &Config) -> Verdict {
-    Verdict::all(config.client_listeners().into_iter().map(|Listener { section, tls, .. }| match tls.crls.len() {
+    let configured = config.client_listeners().into_iter().map(|Listener { section, tls, .. }| match tls.crls.len() {
         0 if tls.trust.ca().is_none() => Verdict::pass(format!("{section}: clients are pinned by fingerprint")),
         0 => Verdict::warn(
             format!("{section}: no revocation list; a stolen certificate is good until it ends"),
             format!("{section}.tls.crl: the list of each CA, renewed on the CA's schedule"),
         ),
         lists => Verdict::pass(format!("{section}: {lists} file(s) of revocation lists")),
-    }))
+    });
+    Verdict::all(configured.chain(config.listeners().into_iter().flat_map(missing_lists)))
+}
+
+/// Once a listener has any list, it refuses every chain with a CA that has none.
+fn missing_lists(Listener { section, tls, .. }: &Listener) -> Vec<Verdict> {
+    if tls.crls.is_empty() {
+        return Vec::new();
+    }
+    // `files_and_lifetimes` reports files that do not load.
+    let Ok(loaded) = ReloadableTls::load(tls.clone(), &[]) else { return Vec::new() };
+
+    let is_issued_like_callers = match (&tls.identity, tls.trust.ca()) {
+        (ServerIdentity::Pem { cert, .. }, Some(ca)) => verify_chain(cert, ca, Side::Server).is_ok(),
+        _ => false,
+    };
+    judge_lists(section.as_str(), &loaded.expiries(), is_issued_like_callers)
+}
+
+/// Intermediate CAs are in no bundle. Those of the listener's own chain are the best guess at those of its callers.
+fn judge_lists(section: &str, loaded: &[Expiry], is_issued_like_callers: bool) -> Vec<Verdict> {
+    let subjects = |kind| loaded.iter().filter(move |item| item.what == kind).map(|item| &item.subject);
+    let has_no_list = |ca: &&String| !subjects(ExpiryKind::Crl).any(|issuer| issuer == *ca);
+    let reason = |ca| format!("{section}: {ca} has no revocation list, so every certificate below it is refused");
+    let fix = format!("{section}.tls.crl: add the list of that CA");
+
+    let trusted = subjects(ExpiryKind::Ca).filter(has_no_list).map(|ca| Verdict::fail(reason(ca), &fix));
+    let intermediates = subjects(ExpiryKind::Certificate).skip(1).filter(|_| is_issued_like_callers);
+    trusted.chain(intermediates.filter(has_no_list).map(|ca| Verdict::warn(reason(ca), &fix))).collect()
 }
 
 #[cfg(test)]
@@ -211,6 +239,19 @@ mod tests {
     use crate::doctor::report::Status::{Fail, Pass, Warn};
 
     const NOW: i64 = 1_800_000_000;
+
+    #[test]
+    fn a_root_and_an_issuing_ca_each_need_a_list() {
+        let chain = [(ExpiryKind::Certificate, "node"), (ExpiryKind::Certificate, "issuing"), (ExpiryKind::Ca, "root")];
+        for (lists, expected) in [(&["issuing"][..], &[Fail][..]), (&["root"], &[Warn]), (&["root", "issuing"], &[])] {
+            let loaded = chain.into_iter().chain(lists.iter().map(|issuer| (ExpiryKind::Crl, *issuer)));
+            let loaded: Vec<_> =
+                loaded.map(|(what, subject)| Expiry { what, subject: subject.into(), unix: NOW }).collect();
+
+            let statuses: Vec<_> = judge_lists("api", &loaded, true).iter().map(|verdict| verdict.status).collect();
+            assert_eq!(statuses, expected, "{lists:?}");
+        }
+    }
 
     #[test]
     fn ends_that_are_near() {
