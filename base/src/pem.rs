@@ -5,6 +5,7 @@ mod der;
 mod scan;
 
 use crate::file;
+use base64::prelude::{BASE64_STANDARD, Engine as _};
 use rustls_pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 use scan::{CERTIFICATES, Fault, KEYS, LISTS, PKCS7, Section, Sections, TRUSTED};
 use std::io;
@@ -77,6 +78,21 @@ pub fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, PemErro
 /// Like [`certificates`], for bytes already read; `path` is used in errors.
 pub fn certificates_in(path: &Path, bytes: &[u8]) -> Result<Vec<CertificateDer<'static>>, PemError> {
     all(path, bytes, CERTIFICATES, "certificate")
+}
+
+/// The certificates of a file in the strict form of RFC 7468. OpenSSL rejects some files that this module reads.
+pub fn normalize_certificates(path: &Path, bytes: &[u8]) -> Result<String, PemError> {
+    let mut text = String::new();
+    for certificate in certificates_in(path, bytes)? {
+        text.push_str("-----BEGIN CERTIFICATE-----\n");
+        // 64 characters to a line.
+        for line in certificate.chunks(48) {
+            BASE64_STANDARD.encode_string(line, &mut text);
+            text.push('\n');
+        }
+        text.push_str("-----END CERTIFICATE-----\n");
+    }
+    Ok(text)
 }
 
 /// Reads the revocation lists of a file. Fails if there is none, or if one would be skipped.

@@ -1,5 +1,4 @@
 use super::*;
-use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
 /// Has the structure of a certificate: signed data, algorithm, signature.

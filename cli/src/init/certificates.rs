@@ -5,7 +5,7 @@ use super::holder::{Bundle, Ca, Holder};
 use super::plan::Plan;
 use crate::output;
 use consigner_base::error::{Context as _, Result};
-use consigner_base::{bail, time};
+use consigner_base::{bail, pem, time};
 use consigner_node::certs::{Authority, Key, Validity};
 use consigner_node::files::{PUBLIC, SECRET};
 use std::collections::BTreeMap;
@@ -86,7 +86,7 @@ pub(super) fn enroll(holders: &[Holder], issuers: Option<&Issuers>, batch: &mut 
 
 /// Puts a certificate chain into the holder's folder, in each form, with the CAs that it trusts.
 pub(super) fn place(holder: &Holder, key: &Key, chain: &str, batch: &mut Batch) -> Result<()> {
-    let trusted = holder.trusts.iter().map(|(ca, copy)| Ok((copy, batch.read(&ca.cert_file())?)));
+    let trusted = holder.trusts.iter().map(|(ca, copy)| Ok((copy, read_certificates(batch, &ca.cert_file())?)));
     let trusted = trusted.collect::<Result<Vec<_>>>()?;
     match &holder.bundle {
         Some(Bundle::Pem { file }) => {
@@ -103,6 +103,11 @@ pub(super) fn place(holder: &Holder, key: &Key, chain: &str, batch: &mut Batch) 
     }
     batch.replace(&holder.cert_file, chain, PUBLIC);
     Ok(())
+}
+
+/// Certificates that the operator has supplied, in a form that curl and HAProxy read too.
+pub(super) fn read_certificates(batch: &Batch, file: &str) -> Result<String> {
+    Ok(pem::normalize_certificates(&batch.path(file), batch.read(file)?.as_bytes())?)
 }
 
 /// `N` random bytes in hexadecimal.

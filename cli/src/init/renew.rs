@@ -1,7 +1,7 @@
 //! `consigner init renew` and `init collect`: new certificates for the keys that the directory holds.
 
 use super::batch::Batch;
-use super::certificates::{Issuers, place};
+use super::certificates::{Issuers, place, read_certificates};
 use super::holder::{Ca, Holder};
 use super::plan::Plan;
 use super::steps::Steps;
@@ -82,7 +82,7 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
     let is_renewal = holders.iter().all(|holder| batch.path(&holder.cert_file).exists());
     let done = for_each(&holders, &mut batch, |holder, key, batch| {
         check_signed(holder, key, batch)?;
-        place(holder, key, &batch.read(&holder.signed_file())?, batch)
+        place(holder, key, &read_certificates(batch, &holder.signed_file())?, batch)
     });
     batch.write()?;
     output::line(&format!("Put {done} of {} certificates into their folders.", holders.len()));

@@ -151,9 +151,14 @@ async fn the_operators_own_ca_signs_the_requests() {
                 -out cluster/ca/nodes.pem",
         );
         assert_says(&site.ends(3, "init collect --dir cluster"), &["ca/nodes.pem refuses", "node1-api", "node1-peer"]);
-        site.shell("cp ca.pem cluster/ca/nodes.pem");
+        // Joined without a line end, as Vault's certificates are.
+        site.shell("(head -c -1 ca.pem; cat ca.pem) > cluster/ca/nodes.pem");
+        site.shell(
+            "cd cluster/requests; truncate -s -1 client-validator.pem; cat ../../ca.pem >> client-validator.pem",
+        );
         assert_says(&site.ends(0, "init collect --dir cluster"), &["cluster init"]);
         assert!(!site.ends(0, "init collect --dir cluster").contains("cluster init"), "a renewal starts no nodes");
+        site.shell("cd cluster/clients/validator; openssl verify -CAfile ca.pem -untrusted cert.pem cert.pem");
     });
     site.assert_signs("validator", &site.host(1)).await;
 }
