@@ -107,7 +107,7 @@ Then, on the same machine:
              --validators-external-signer-public-keys=external-signer
   Lighthouse url: http://127.0.0.1:9900 in validator_definitions.yml
 
-SIGHUP reads certificates and the token again; SIGTERM lets requests finish.
+Certificates and the token are read again when they change, and on SIGHUP; SIGTERM lets requests finish.
 Exit codes: 0 stopped as asked, 1 failed, 2 usage (also: an address that is not loopback).";
 
 /// The hosts that every client on this machine uses.

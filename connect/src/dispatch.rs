@@ -10,7 +10,7 @@ use super::surface::AllowedRequest;
 use super::telemetry;
 use bytes::Bytes;
 use consigner_base::error::{Context as _, Error, one_line};
-use consigner_net::tls::{ALPN_API, client_config};
+use consigner_net::tls::{ALPN_API, TlsHandle, client_config, client_expiries};
 use consigner_net::{ClientError, ClientTls, HttpsClient, Response};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use http::header::LOCATION;
@@ -73,11 +73,15 @@ impl Dispatcher {
         Ok(Arc::new(Self { nodes, files, http, try_timeout, follow_any, hedges }))
     }
 
-    /// Reads the certificate files again; requests from now on use new connections. On an error the old ones stay.
-    pub(super) fn reload(&self) -> Result<(), Error> {
-        let fresh = client(&self.files)?;
-        *self.http.write().unwrap_or_else(PoisonError::into_inner) = fresh;
-        Ok(())
+    /// Follows the certificate files. After a reload, requests use new connections.
+    pub(super) fn tls_handle(self: Arc<Self>) -> Result<TlsHandle, Error> {
+        let ClientTls { cert, key, ca } = self.files.clone();
+        TlsHandle::new(vec![cert, key, ca], move || {
+            let fresh = client(&self.files)?;
+            let expiries = client_expiries(&self.files.ca, Some(&self.files.cert))?;
+            *self.http.write().unwrap_or_else(PoisonError::into_inner) = fresh;
+            Ok(expiries)
+        })
     }
 
     /// Probes one node, which also keeps its connection warm.

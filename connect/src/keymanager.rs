@@ -10,6 +10,7 @@ use super::nodes::Nodes;
 use super::pin::SeenInstance;
 use bytes::Bytes;
 use consigner_base::error::{Error, one_line};
+use consigner_net::tls::{TlsHandle, client_expiries};
 use consigner_net::{ChannelError, PeerChannel, Response};
 use http::header::{AUTHORIZATION, RETRY_AFTER};
 use http::{Method, StatusCode};
@@ -60,11 +61,18 @@ impl KeyManager {
         Ok(Self { nodes, signing, files, credential })
     }
 
-    /// Reads the credential again. On an error the old one stays.
-    pub(super) fn reload(&self) -> Result<(), Error> {
-        let fresh = self.files.read()?;
-        *self.credential.write().unwrap_or_else(PoisonError::into_inner) = fresh;
-        Ok(())
+    /// Follows the files of the credential.
+    pub(super) fn tls_handle(self: Arc<Self>) -> Result<TlsHandle, Error> {
+        let CredentialFiles { ca, identity, token, .. } = self.files.clone();
+        let (cert, key) = identity.unzip();
+        let files = [Some(ca), cert.clone(), key, token].into_iter().flatten().collect();
+
+        TlsHandle::new(files, move || {
+            let fresh = self.files.read()?;
+            let expiries = client_expiries(&self.files.ca, cert.as_deref())?;
+            *self.credential.write().unwrap_or_else(PoisonError::into_inner) = fresh;
+            Ok(expiries)
+        })
     }
 
     /// The answer of the first node that takes the call.

@@ -42,7 +42,7 @@ pub use listen::Listen;
 pub use options::{ConnectError, ConnectOptions, KeyManagerOptions};
 
 use consigner_base::error::{Context as _, Error};
-use consigner_net::prometheus;
+use consigner_net::{TlsWatcher, prometheus};
 use dispatch::Dispatcher;
 use keymanager::KeyManager;
 use listen::{Bound, bind_tcp};
@@ -65,7 +65,7 @@ pub struct Sidecar {
     /// Where metrics are read.
     pub metrics: Option<SocketAddr>,
     dispatcher: Arc<Dispatcher>,
-    key_manager: Option<Arc<KeyManager>>,
+    tls_watcher: Arc<TlsWatcher>,
     stop: CancellationToken,
     /// They end after `stop`.
     listeners: JoinSet<usize>,
@@ -83,6 +83,12 @@ impl Sidecar {
         let managed_at = options.key_manager.as_ref().map(|manager| manager.listen.clone());
         let key_manager = options.key_manager.map(|manager| key_manager(manager, &dispatcher)).transpose()?;
         let is_shared = managed_at.as_ref().is_some_and(|own| own.is_same(&listen));
+
+        let mut handles = vec![("connect".to_owned(), dispatcher.clone().tls_handle()?)];
+        if let Some(key_manager) = key_manager.clone() {
+            handles.push(("keymanager".to_owned(), key_manager.tls_handle()?));
+        }
+        let tls_watcher = TlsWatcher::new(handles, |reload| telemetry::reloaded(reload.result.is_ok()));
 
         let metrics_side = match options.metrics {
             Some(addr) => Some(bind_tcp("metrics", addr, METRICS_CONNECTIONS_MAX, deadline).await?),
@@ -113,6 +119,7 @@ impl Sidecar {
             serve(side, false, key_manager.clone());
         }
         let mut loops = JoinSet::new();
+        loops.spawn(tls_watcher.clone().run(stop.clone()));
         if let Some(side) = metrics_side {
             telemetry::describe();
             loops.spawn(prometheus::upkeep());
@@ -128,7 +135,7 @@ impl Sidecar {
         for node in 0..dispatcher.nodes.len() {
             loops.spawn(ping::keep_warm(dispatcher.clone(), node));
         }
-        Ok(Self { listen, key_manager_listen, metrics, dispatcher, key_manager, stop, listeners, _loops: loops })
+        Ok(Self { listen, key_manager_listen, metrics, dispatcher, tls_watcher, stop, listeners, _loops: loops })
     }
 
     /// The number of distinct endpoints.
@@ -138,11 +145,8 @@ impl Sidecar {
 
     /// Reloads the certificates and the token; a side with a bad file keeps its old ones. Requests in flight keep their
     /// connections.
-    pub fn reload(&self) -> Result<(), Error> {
-        let signing = self.dispatcher.reload();
-        let reloaded = signing.and(self.key_manager.as_ref().map_or(Ok(()), |manager| manager.reload()));
-        telemetry::reloaded(reloaded.is_ok());
-        reloaded
+    pub async fn reload(&self) -> Result<(), String> {
+        self.tls_watcher.reload_now().await.into_iter().try_for_each(|reload| reload.result)
     }
 
     /// Stops listening and lets requests in flight finish within their deadline.
@@ -170,10 +174,8 @@ pub async fn until_stopped(options: ConnectOptions, announce: impl FnOnce(&Sidec
         tokio::select! {
             _ = terminate.recv() => break,
             _ = interrupt.recv() => break,
-            _ = hang_up.recv() => match sidecar.reload() {
-                Ok(()) => tracing::info!("certificates read again"),
-                Err(error) => tracing::error!(%error, "certificates not read again; the old ones stay in use"),
-            },
+            // The watcher logs the outcome.
+            _ = hang_up.recv() => drop(sidecar.reload().await),
             _ = sidecar.listeners.join_next() => return Err(Error::new("a listener ended unexpectedly").into()),
         }
     }

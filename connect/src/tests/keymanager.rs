@@ -3,6 +3,7 @@
 use super::harness::{FakeNode, Manner, NOT_NOW, SIGNED, World, error_of, is_signed};
 use crate::{CredentialFiles, KeyManagerOptions, Listen, Sidecar};
 use consigner_testkit::ports::reserve_port;
+use consigner_testkit::wait::until;
 use http::{Method, StatusCode};
 use std::time::Duration;
 
@@ -55,9 +56,15 @@ async fn on_one_address_each_side_shows_its_own_credential() {
 
     let fresh = TOKEN.replace('0', "f");
     std::fs::write(world.dir.path().join("token"), &fresh).unwrap();
-    sidecar.reload().unwrap();
+    until("the new token, without a signal", async || {
+        world.get(&sidecar, KEYSTORES).await;
+        node.seen()
+            .iter()
+            .any(|seen| seen.headers.get("authorization").is_some_and(|sent| *sent == format!("Bearer {fresh}")))
+    })
+    .await;
     std::fs::write(world.dir.path().join("token"), "").unwrap();
-    sidecar.reload().unwrap_err();
+    sidecar.reload().await.unwrap_err();
     world.get(&sidecar, KEYSTORES).await;
     assert_eq!(node.seen().last().unwrap().headers["authorization"], format!("Bearer {fresh}"));
 }

@@ -103,10 +103,10 @@ async fn certificates_are_read_again_and_bad_ones_are_not_taken() {
     let sidecar = Sidecar::start(options).await.unwrap();
     assert!(is_signed(&world.sign(&sidecar).await));
     std::fs::write(&cert, "no certificate").unwrap();
-    assert!(sidecar.reload().is_err());
+    assert!(sidecar.reload().await.is_err());
     assert!(is_signed(&world.sign(&sidecar).await), "with the old ones");
     std::fs::copy(world.certs.cert("client"), &cert).unwrap();
-    sidecar.reload().unwrap();
+    sidecar.reload().await.unwrap();
     assert!(is_signed(&world.sign(&sidecar).await));
 }
 

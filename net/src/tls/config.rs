@@ -9,6 +9,7 @@ use rustls::{ClientConfig, RootCertStore};
 
 use super::certificates;
 use super::error::TlsError;
+use super::expiry::Expiry;
 use super::protocol::{CipherSuites, TlsVersions, provider};
 use super::settings::ClientTls;
 
@@ -21,6 +22,15 @@ pub fn client_config(tls: &ClientTls, alpn: &[&[u8]]) -> Result<Arc<ClientConfig
         .with_root_certificates(certificates::authorities(&tls.ca)?.store)
         .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
     Ok(finish_client(config, alpn))
+}
+
+/// When a client's CAs and its own chain expire.
+pub fn client_expiries(ca: &Path, cert: Option<&Path>) -> Result<Vec<Expiry>, TlsError> {
+    let mut expiries = certificates::authorities(ca)?.expiries;
+    if let Some(cert) = cert {
+        expiries.extend(certificates::chain_expiries(cert, &consigner_base::pem::certificates(cert)?)?);
+    }
+    Ok(expiries)
 }
 
 /// Presents no certificate and trusts the given CA bundle only; without one, the roots of the system.

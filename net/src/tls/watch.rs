@@ -1,14 +1,15 @@
 //! Reloads TLS files when they change and on request (SIGHUP, `POST /reload`), with a log line and metrics for each.
 
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use consigner_base::error::one_line;
+use arc_swap::ArcSwap;
+use consigner_base::error::{Error, one_line};
 use consigner_base::time::now_secs;
 use tokio_util::sync::CancellationToken;
 
 use super::alarm::ExpiryAlarm;
-use super::error::TlsError;
 use super::expiry::{Expiry, ExpiryKind};
 use super::reload::{Reloadable, TlsSettings};
 use crate::file_watch::FileWatch;
@@ -20,8 +21,30 @@ pub const TLS_POLL_INTERVAL: Duration = Duration::from_millis(500);
 /// The TLS files of a listener or of outgoing connections.
 pub struct TlsHandle {
     files: FileWatch,
-    reload: Box<dyn Fn() -> Result<(), TlsError> + Send>,
+    reload: Box<dyn Fn() -> Result<(), String> + Send>,
     expiries: Box<dyn Fn() -> Vec<Expiry> + Send>,
+}
+
+impl TlsHandle {
+    /// For a client that rebuilds its configuration itself. `load` puts the files to use and returns their expiry dates.
+    /// It is called now, and whenever they change.
+    pub fn new(
+        files: Vec<PathBuf>,
+        load: impl Fn() -> Result<Vec<Expiry>, Error> + Send + 'static,
+    ) -> Result<Self, Error> {
+        let mut files = FileWatch::new(files);
+        files.reading();
+        let expiries = Arc::new(ArcSwap::from_pointee(load()?));
+
+        let renewed = Arc::clone(&expiries);
+        Ok(Self {
+            files,
+            reload: Box::new(move || {
+                load().map(|dates| renewed.store(dates.into())).map_err(|error| error.to_string())
+            }),
+            expiries: Box::new(move || expiries.load().to_vec()),
+        })
+    }
 }
 
 impl<S: TlsSettings> From<Arc<Reloadable<S>>> for TlsHandle {
@@ -29,7 +52,7 @@ impl<S: TlsSettings> From<Arc<Reloadable<S>>> for TlsHandle {
         let reloaded = tls.clone();
         Self {
             files: tls.files.clone(),
-            reload: Box::new(move || reloaded.reload()),
+            reload: Box::new(move || reloaded.reload().map_err(|error| one_line(&error))),
             expiries: Box::new(move || tls.expiries()),
         }
     }
@@ -100,7 +123,7 @@ impl TlsWatcher {
         let Watched { name, tls, error, .. } = watched;
         let is_retry = !is_forced && !tls.files.has_changed();
         tls.files.reading();
-        let reload = TlsReload { listener: name.clone(), result: (tls.reload)().map_err(|error| one_line(&error)) };
+        let reload = TlsReload { listener: name.clone(), result: (tls.reload)() };
         let outcome = if reload.result.is_ok() { "reloaded" } else { "failed" };
         metrics::counter!("consigner_tls_reloads_total", "door" => name.clone(), "outcome" => outcome).increment(1);
         record_failure(name, reload.result.is_err());
