@@ -146,6 +146,7 @@ impl ConnectArgs {
             allow_non_loopback: self.allow_non_loopback,
             endpoints,
             tls,
+            may_be_admin: self.cert.is_some() || self.profile.is_some() || self.dir.is_some(),
             deadline: self.deadline,
             try_timeout: self.try_timeout,
             follow_any: self.follow_any,

@@ -4,6 +4,7 @@
 //! lose are dropped, which closes their connections.
 
 use super::nodes::{Nodes, Server};
+use super::options::ConnectOptions;
 use super::pin::SeenInstance;
 use super::plan::{NextStep, Plan};
 use super::surface::AllowedRequest;
@@ -11,6 +12,7 @@ use super::telemetry;
 use bytes::Bytes;
 use consigner_base::error::{Context as _, Error, one_line};
 use consigner_net::tls::{ALPN_API, TlsHandle, client_config, client_expiries};
+use consigner_net::wire::NOT_AS_ADMIN_HEADER;
 use consigner_net::{ClientError, ClientTls, HttpsClient, Response};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use http::header::LOCATION;
@@ -38,6 +40,7 @@ pub(super) struct Dispatcher {
     http: RwLock<HttpsClient>,
     try_timeout: Duration,
     follow_any: bool,
+    may_be_admin: bool,
     hedges: Semaphore,
 }
 
@@ -62,15 +65,12 @@ enum AttemptResult {
 }
 
 impl Dispatcher {
-    pub(super) fn new(
-        nodes: Nodes,
-        files: ClientTls,
-        try_timeout: Duration,
-        follow_any: bool,
-    ) -> Result<Arc<Self>, Error> {
+    pub(super) fn new(nodes: Nodes, options: &ConnectOptions) -> Result<Arc<Self>, Error> {
+        let ConnectOptions { try_timeout, follow_any, may_be_admin, .. } = *options;
+        let files = options.tls.clone();
         let http = RwLock::new(client(&files)?);
         let hedges = Semaphore::new(HEDGES_AT_ONCE_MAX);
-        Ok(Arc::new(Self { nodes, files, http, try_timeout, follow_any, hedges }))
+        Ok(Arc::new(Self { nodes, files, http, try_timeout, follow_any, may_be_admin, hedges }))
     }
 
     /// Follows the certificate files. After a reload, requests use new connections.
@@ -147,6 +147,9 @@ impl Dispatcher {
         let left = deadline.saturating_duration_since(Instant::now());
         let mut headers = request.headers.clone();
         headers.extend(self.nodes.pin().header());
+        if !self.may_be_admin {
+            headers.push((NOT_AS_ADMIN_HEADER, HeaderValue::from_static("1")));
+        }
         let method = request.allowed.method.clone();
         let tried = match self.http().request(method, &url, &headers, request.body.clone(), left).await {
             Ok(response) => self.checked(node, response, &request.allowed.path),

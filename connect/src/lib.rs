@@ -77,9 +77,9 @@ impl Sidecar {
     /// Binds all listeners, then serves.
     pub async fn start(options: ConnectOptions) -> Result<Self, ConnectError> {
         options.check()?;
-        let ConnectOptions { listen, hosts, deadline, .. } = options;
         let nodes = Nodes::new(&options.endpoints).map_err(bad_endpoint)?;
-        let dispatcher = Dispatcher::new(nodes, options.tls, options.try_timeout, options.follow_any)?;
+        let dispatcher = Dispatcher::new(nodes, &options)?;
+        let ConnectOptions { listen, hosts, deadline, .. } = options;
         let managed_at = options.key_manager.as_ref().map(|manager| manager.listen.clone());
         let key_manager = options.key_manager.map(|manager| key_manager(manager, &dispatcher)).transpose()?;
         let is_shared = managed_at.as_ref().is_some_and(|own| own.is_same(&listen));

@@ -26,6 +26,8 @@ pub struct ConnectOptions {
     pub endpoints: Vec<String>,
     /// The identity towards the nodes.
     pub tls: ClientTls,
+    /// Whether that identity may be an administrator's.
+    pub may_be_admin: bool,
     /// From the head of a request to its answer. Nimbus gives up after 3 s in all.
     pub deadline: Duration,
     /// After this much silence another node is asked too. A signature takes milliseconds, so a silent node is frozen, cut

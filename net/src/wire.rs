@@ -9,6 +9,10 @@ use serde_json::{Value, json};
 /// Names the cluster instance: in every answer once there is one, and in requests meant for that instance only.
 pub const INSTANCE_HEADER: HeaderName = HeaderName::from_static("x-consigner-instance");
 
+/// Asks a node to refuse a client's request if the caller is an administrator. A sidecar sends it when its certificate
+/// comes from the environment, which may have been set up for the administrator's commands.
+pub const NOT_AS_ADMIN_HEADER: HeaderName = HeaderName::from_static("x-consigner-not-as-admin");
+
 /// Builds an error body from a message, or from an object that holds one. Web3Signer's tools read `code` and `message`,
 /// Nimbus and our commands read `error`. Existing fields are kept.
 pub fn error_body(status: StatusCode, detail: Value) -> Value {

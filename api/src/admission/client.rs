@@ -5,15 +5,19 @@ use super::caller::Caller;
 use super::permission::Authorizer;
 use super::recent::Purpose;
 use crate::app::ListenerState;
-use crate::audit;
+use crate::audit::{self, AuditRateLimit};
 use crate::error::ApiError;
 use crate::limits::RateLimit;
 use axum::extract::FromRequestParts;
 use consigner_base::time::now_ms;
+use consigner_net::wire::NOT_AS_ADMIN_HEADER;
 use consigner_rules::policy::{Operation, Rate};
 use consigner_rules::{SignRequest, Slot, State};
 use http::request::Parts;
 use std::sync::Arc;
+
+const ADMIN_IN_SIDECAR: &str = "the sidecar has taken an administrator's certificate from CONSIGNER_CERT or \
+    CONSIGNER_PROFILE: start it with --cert and --key to name the certificate that it should sign with";
 
 /// A caller that may use the endpoints of validator clients.
 pub(crate) struct Client {
@@ -57,6 +61,20 @@ impl FromRequestParts<Arc<ListenerState>> for Client {
 
     async fn from_request_parts(parts: &mut Parts, shared: &Arc<ListenerState>) -> Result<Self, ApiError> {
         let caller = admit(parts, shared, audit::Operation::Access).await?;
+
+        let authorizer = Authorizer { shared, caller: &caller };
+        if parts.headers.contains_key(NOT_AS_ADMIN_HEADER)
+            && shared.app.cluster.read(|state| authorizer.is_administrator(state))
+        {
+            shared.app.audit.record_refusal(
+                AuditRateLimit::Denied,
+                &caller.actor(),
+                audit::Operation::Access,
+                ADMIN_IN_SIDECAR,
+            );
+            return Err(ApiError::Forbidden(ADMIN_IN_SIDECAR.to_owned()));
+        }
+
         shared.app.recent_callers.note(Purpose::Duties, &caller);
         let slot = shared.app.network.slot_at_time(now_ms());
         Ok(Self { shared: Arc::clone(shared), name: caller.name(), caller, slot })

@@ -45,6 +45,15 @@ impl Authorizer<'_> {
         self.decide(state, operation, |credentials| policy.decide(credentials, operation, key))
     }
 
+    /// Whether the caller may change the cluster or its policy, from any address.
+    pub(super) fn is_administrator(&self, state: &State) -> bool {
+        let may = |operation| match state.policy() {
+            Some(policy) => self.may_under(policy, state, operation, None).is_ok(),
+            None => self.without_policy(operation).is_ok(),
+        };
+        may(Operation::Admin(policy::AdminVerb::Cluster)) || may(Operation::Admin(policy::AdminVerb::PolicyWrite))
+    }
+
     /// Whether the caller is known at all, so that its sign request is worth reading.
     pub(super) fn is_known(&self, state: &State) -> Decision {
         let Some(policy) = state.policy() else { return self.without_policy(Operation::ListKeys) };

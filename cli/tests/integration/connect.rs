@@ -22,7 +22,7 @@ use rustix::process::Signal;
 use serde_json::{Value, json};
 use std::io::{BufRead as _, BufReader};
 use std::path::Path;
-use std::process::Stdio;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -46,8 +46,11 @@ impl Sidecar {
     }
 
     fn with(deadline: Duration, nodes: &[&str]) -> Self {
+        Self::spawn(consigner(), deadline, nodes)
+    }
+
+    fn spawn(mut command: Command, deadline: Duration, nodes: &[&str]) -> Self {
         let deadline = format!("{}s", deadline.as_secs());
-        let mut command = consigner();
         command.args(["connect", "--deadline", &deadline]).args(nodes);
         if !nodes.contains(&"--listen") {
             command.args(["--listen", "127.0.0.1:0"]);
@@ -374,4 +377,29 @@ fn what_makes_no_sense_is_said_with_exit_code_2() {
     }
     let (code, _, stderr) = output(&["connect", "--dir", "/nonexistent"]);
     assert_eq!(code, 1, "{stderr}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_administrators_certificate_is_used_only_if_a_flag_names_it() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = reserve_nodes(1).to_string();
+    let mut dev = start_dev(dir.path(), &["--nodes", "1", "--base-port", &port, "--validators", "1"]);
+    dev.until_ready();
+    let cluster = deployment(dir.path());
+
+    let flag = ["--cert", cluster.admin_cert.to_str().unwrap()];
+    for (cert, key, flags, expected) in [
+        (&cluster.client_cert, &cluster.client_key, &[][..], StatusCode::OK),
+        (&cluster.admin_cert, &cluster.admin_key, &[], StatusCode::FORBIDDEN),
+        (&cluster.admin_cert, &cluster.admin_key, &flag, StatusCode::OK),
+    ] {
+        let mut command = consigner();
+        command.env("CONSIGNER_ENDPOINT", cluster.endpoints().join(","));
+        command.envs([("CONSIGNER_CA", &cluster.ca), ("CONSIGNER_CERT", cert), ("CONSIGNER_KEY", key)]);
+        let sidecar = Sidecar::spawn(command, DEADLINE, flags);
+
+        let client = Client::new(&cluster, &sidecar.url);
+        let (status, body) = client.post(&attestation(&client.chain, interop_secret(0).public_key(), 1, 1)).await;
+        assert_eq!(status, expected, "{cert:?} with {flags:?}: {body}");
+    }
 }

@@ -213,6 +213,7 @@ impl World {
     /// Timeouts that no loaded machine reaches, so that no second attempt changes which node sees a request.
     pub fn options(&self, endpoints: &[&str]) -> ConnectOptions {
         ConnectOptions {
+            may_be_admin: true,
             listen: Listen::Tcp("127.0.0.1:0".parse().unwrap()),
             metrics: None,
             log_lines_dropped: || 0,
