@@ -83,6 +83,12 @@ pub fn record_ready(app: &App, node_ready: &NodeReadiness) {
 /// Sets the gauges that have no event of their own; call before each scrape.
 pub fn record_gauges(app: &App) {
     gauge!(SIGNERS_LOADED).set(app.keyring.len() as f64);
+
+    // A gauge cannot be removed, and the date of a client that has left must not raise an alert.
+    let recent = app.recent_callers.list();
+    let first_expiry = recent.iter().filter_map(|recent| recent.caller.peer.certificate.as_ref()?.expiry()).min();
+    gauge!("consigner_tls_certificate_expiry_seconds", "door" => "api", "what" => "client")
+        .set(first_expiry.map_or(f64::NAN, |seconds| seconds as f64));
 }
 
 fn readiness(shared: &ListenerState, query: Option<&str>) -> Result<(), String> {

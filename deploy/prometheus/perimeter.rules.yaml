@@ -12,8 +12,8 @@ groups:
           description: >-
             A certificate or CA of this listener ends within 14 days. After that, clients or peers cannot connect; certificates
             that were issued together end together, and stop the cluster. `consigner doctor` names each with its end. Renew it and
-            replace the file, which the node reloads by itself (docs/ACCESS.md#replace-certificates). No alert covers the clients'
-            own certificates.
+            replace the file, which the node reloads by itself (docs/ACCESS.md#replace-certificates). `client` is the certificate
+            of a recent caller, which the status page names.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignercertificateendssoon
       - alert: ConsignerCertificateEndsNow
         expr: (consigner_tls_certificate_expiry_seconds{what!="crl"} - time()) / 86400 < 2
@@ -23,7 +23,7 @@ groups:
           description: >-
             A certificate or CA of this listener ends within two days, or has ended. From then on no client or peer can connect to
             it. Renew it now and replace the file; no restart is needed (docs/ACCESS.md#replace-certificates). If you have done
-            so, look for ConsignerCertificateFilesUnusable.
+            so, look for ConsignerCertificateFilesUnusable. `client` is a caller's certificate, which the status page names.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignercertificateendsnow
       - alert: ConsignerRevocationListEndsNow
         # Lists live for a day or a week, so only one that is about to run out is late.
