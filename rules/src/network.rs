@@ -181,10 +181,4 @@ impl Network {
     pub fn fork_of_version(&self, version: Version) -> Option<Fork> {
         Fork::ALL.iter().copied().find(|fork| self.fork_version(*fork) == Some(version))
     }
-
-    /// The fork with this version, if it is known but not scheduled.
-    #[must_use]
-    pub fn unscheduled_fork(&self, version: Version) -> Option<Fork> {
-        self.fork_of_version(version).filter(|fork| !self.is_scheduled(*fork))
-    }
 }

@@ -78,7 +78,7 @@ impl Cluster {
                 _ if !voters.contains(&node) => {}
                 // A member that lacks a past fork does not object, but does not share it either. While most lack it,
                 // the note stays one that their version can start with.
-                Ok(()) => agreeing += usize::from(theirs.check(own, now_ms()).is_ok()),
+                Ok(()) => agreeing += usize::from(theirs.shares_past_with(own, now_ms())),
                 Err(other) => against.push(other),
             }
         }

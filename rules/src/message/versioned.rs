@@ -1,11 +1,10 @@
 //! Selects the fork whose SSZ shape an object has. This never affects the domain, which comes from `fork_info` alone.
 //!
-//! - A bare object has the fork scheduled at its slot. Exception: if `fork_info` gives, for that slot, the version of a
-//!   known but unscheduled fork, that fork is used, since the binary may predate its scheduling. An unknown version is
-//!   rejected.
+//! The chain decides, not our calendar: a fork's date may have moved since this binary or the network file was made.
+//!
+//! - A bare object has the fork whose version `fork_info` gives for its slot. An unknown version is rejected.
 //! - `{version, data}` has the fork named by `version` (case-insensitive). If that fork is scheduled, its shape must
-//!   match that of the fork at the slot; only the name may differ (Electra and Fulu share a shape). If it is not
-//!   scheduled, the version is trusted.
+//!   match that of `fork_info` or of the calendar; only the name may differ (Electra and Fulu share a shape).
 
 use super::cursor::Cursor;
 use super::domain::{ForkInfo, check_known};
@@ -46,15 +45,23 @@ pub(super) fn schema_of(
     schema: fn(Fork) -> &'static Schema,
 ) -> Result<&'static Schema, ParseError> {
     let fork_info = ForkInfo::read(body)?;
+    let version = fork_info.version_at(network.epoch_at_slot(slot));
+
     let scheduled = network.fork_at_slot(slot);
+    let on_chain = match network.fork_of_version(version) {
+        // Dates up to Deneb's no longer move, and a network file may give several forks one version.
+        Some(named) if named >= Fork::Deneb && network.fork_version(scheduled) != Some(version) => named,
+        Some(_) | None => scheduled,
+    };
+    let fits = |fork: Fork| [on_chain, scheduled].into_iter().any(|other| std::ptr::eq(schema(fork), schema(other)));
+
     match &object.version {
         None => {
-            let version = fork_info.version_at(network.epoch_at_slot(slot));
             check_known(version, fork_info.genesis_validators_root, network)?;
-            Ok(schema(network.unscheduled_fork(version).unwrap_or(scheduled)))
+            Ok(schema(on_chain))
         }
-        Some((fork, at)) if network.is_scheduled(*fork) && !std::ptr::eq(schema(*fork), schema(scheduled)) => {
-            Err(at.error(format!("{fork} does not fit slot {slot}, which belongs to {scheduled} on this network")))
+        Some((fork, at)) if network.is_scheduled(*fork) && !fits(*fork) => {
+            Err(at.error(format!("{fork} does not fit slot {slot}, which belongs to {on_chain} on this network")))
         }
         Some((fork, _)) => Ok(schema(*fork)),
     }

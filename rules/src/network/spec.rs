@@ -79,9 +79,25 @@ impl NetworkSpec {
     }
 
     /// Checks that this is compatible with `expected` at `now_ms` (milliseconds since the Unix epoch), and reports the
-    /// first conflict. Extra keys and differences in future forks are allowed, because schedules are updated one node
-    /// at a time.
+    /// first conflict. Extra keys are allowed, and so are other dates for forks that are still to come or later than
+    /// Deneb, because schedules are corrected one node at a time. Deneb's is the last date that a signature depends on.
     pub fn check(&self, expected: &Self, now_ms: u64) -> Result<(), OtherNetwork> {
+        let is_settled = |name: &str| Fork::ALL.iter().any(|fork| *fork <= Fork::Deneb && fork.name() == name);
+        self.compare(expected, now_ms, is_settled)
+    }
+
+    /// Like [`Self::check`], but every fork that has begun needs the same date, as earlier versions demand.
+    #[must_use]
+    pub fn shares_past_with(&self, expected: &Self, now_ms: u64) -> bool {
+        self.compare(expected, now_ms, |_| true).is_ok()
+    }
+
+    fn compare(
+        &self,
+        expected: &Self,
+        now_ms: u64,
+        needs_same_date: impl Fn(&str) -> bool,
+    ) -> Result<(), OtherNetwork> {
         let other = |key: &str, found_value: String, expected_value: String| OtherNetwork {
             found: self.name.clone(),
             expected: expected.name.clone(),
@@ -102,7 +118,8 @@ impl NetworkSpec {
             let first = found.map_or(wanted.1, |found| found.1.min(wanted.1));
             // Without a clock, a fork counts as started if both sides schedule it, or if it is active at genesis.
             let has_begun = now.map_or(found.is_some() || first == 0, |now| first <= now);
-            if found != Some(wanted) && has_begun {
+            let has_other_version = found.is_some_and(|found| found.0 != wanted.0);
+            if has_begun && (has_other_version || (found != Some(wanted) && needs_same_date(fork))) {
                 return Err(other(&format!("fork {fork}"), schedule(found), schedule(Some(wanted))));
             }
         }
@@ -173,6 +190,22 @@ mod tests {
         assert!(fits(Some(100), None, true), "a node is upgraded late");
         assert!(!fits(None, Some(100), true) && !fits(Some(100), Some(200), true) && !fits(Some(200), Some(9), true));
         assert!(fits(None, Some(9), false) && !fits(Some(200), Some(300), false) && !fits(None, Some(0), false));
+    }
+
+    #[test]
+    fn the_date_of_a_recent_fork_can_be_corrected_after_it_has_passed() {
+        let with_gloas = |version: &str, epoch| {
+            let mut spec = devnet("", true);
+            spec.forks.insert(Fork::Gloas.name().to_owned(), (version.to_owned(), epoch));
+            spec
+        };
+        let outdated = with_gloas("0x07000009", 90);
+
+        for corrected in [devnet("", true), with_gloas("0x07000009", 200)] {
+            assert_eq!(corrected.check(&outdated, NOW_MS), Ok(()));
+            assert!(!corrected.shares_past_with(&outdated, NOW_MS));
+        }
+        assert_eq!(with_gloas("0x07000001", 90).check(&outdated, NOW_MS).unwrap_err().key, "fork GLOAS");
     }
 
     #[test]

@@ -65,8 +65,8 @@ fn mainnet_by_its_well_known_numbers() {
     assert_eq!(mainnet.slot_duration_ms(), 12_000);
     assert_eq!(mainnet.slots_per_epoch(), 32);
     assert_eq!(mainnet.genesis_time(), Some(1_606_824_023));
-    assert_eq!(mainnet.unscheduled_fork(Version([7, 0, 0, 0])), Some(Fork::Gloas));
-    assert_eq!(mainnet.unscheduled_fork(Version([6, 0, 0, 0])), None);
+    assert_eq!(mainnet.fork_of_version(Version([7, 0, 0, 0])), Some(Fork::Gloas));
+    assert_eq!(mainnet.fork_of_version(Version([6, 0, 0, 0])), Some(Fork::Fulu));
     assert_eq!(Network::by_name("gnosis").unwrap().slots_per_epoch(), 16);
 }
 

@@ -316,7 +316,7 @@ fn versions_of_blocks_are_upper_case_and_those_of_other_objects_in_any_case() {
 
 #[test]
 #[ignore = "needs the test vectors"]
-fn the_version_of_an_aggregate_must_fit_the_schedule_where_there_is_one() {
+fn the_version_of_an_aggregate_must_fit_its_fork_info_whatever_our_calendar_says() {
     let electra = kat("electra_aggregate_and_proof_v2");
     let mut wrong = electra.request.clone();
     wrong["aggregate_and_proof"]["version"] = json!("DENEB");
@@ -326,16 +326,15 @@ fn the_version_of_an_aggregate_must_fit_the_schedule_where_there_is_one() {
     let mut same_shape = electra.request.clone();
     same_shape["aggregate_and_proof"]["version"] = json!("FULU");
     assert_eq!(parse(&same_shape, &mainnet()).unwrap().signing_root.to_string(), electra.signing_root);
-    // Once Gloas has a date, its version does not fit earlier slots, and a bare object follows the date alone.
-    let gloas = kat("gloas_aggregate_and_proof_v2");
-    let bare = kat("gloas_aggregate_and_proof_legacy");
-    let scheduled = mainnet_with_gloas(500_000);
-    assert!(parse(&gloas.request, &scheduled).is_ok());
-    assert!(parse(&bare.request, &scheduled).is_ok());
-    let later = mainnet_with_gloas(500_008);
-    let error = parse(&gloas.request, &later).unwrap_err().to_string();
-    assert!(error.contains("GLOAS does not fit slot 16000229, which belongs to FULU"), "{error}");
-    assert!(matches!(parse(&bare.request, &later).unwrap_err(), ParseError::SigningRootMismatch { .. }));
+
+    // In the first calendar the date of Gloas was withdrawn; in the last it was brought forward.
+    for network in [411_392, 500_000, 500_008].map(mainnet_with_gloas) {
+        for name in ["gloas_aggregate_and_proof_v2", "gloas_aggregate_and_proof_legacy", "fulu_aggregate_and_proof_v2"]
+        {
+            let known = kat(name);
+            assert_eq!(parse(&known.request, &network).unwrap().signing_root.to_string(), known.signing_root, "{name}");
+        }
+    }
 }
 
 fn mainnet_with_gloas(epoch: u64) -> Network {
