@@ -18,6 +18,7 @@ mod kms;
 #[cfg(test)]
 mod kms_tests;
 pub mod nsm;
+mod overtaken;
 #[cfg(target_os = "linux")]
 pub mod sandbox;
 mod secrets;

@@ -3,6 +3,7 @@
 //! The file has slots of 256 bytes: a header, then one for each validator with a CRC-32 (4), a length (1) and its key and
 //! [`History`]. A slot is overwritten in place; it lies within a sector, so it is never torn. An enclave has no file.
 
+use crate::overtaken::{RecentSteps, Step};
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
 use consigner_rules::slashing::History;
@@ -32,6 +33,8 @@ pub struct Watermarks {
 struct State {
     /// Each key's slot and history.
     histories: HashMap<PublicKey, (usize, History)>,
+    /// Not in the file: whatever they admit lies below the stored watermarks.
+    recent: RecentSteps,
     slots: usize,
     writes: u64,
     /// Nothing counts as on disk after a write has failed.
@@ -84,10 +87,19 @@ impl Watermarks {
         let mut state = self.lock();
         let (number, before) = state.histories.get(&public_key).copied().unwrap_or((state.slots, History::default()));
         let mut history = before;
-        let permit = SignPermit::from_watermarks(public_key, signable, &mut history)?;
-        if history == before {
-            return Ok(permit);
-        }
+        let verdict = SignPermit::from_watermarks(public_key, signable, &mut history);
+        let Some(duty) = signable.object.duty() else { return verdict };
+
+        let permit = match verdict {
+            Ok(permit) if history == before => return Ok(permit),
+            Ok(permit) => permit,
+            Err(violation) => {
+                let mut earlier = state.recent.insert(public_key, duty, signable.signing_root()).ok_or(violation)?;
+                return SignPermit::from_watermarks(public_key, signable, &mut earlier);
+            }
+        };
+
+        state.recent.push(Step { public_key, before, duty, root: *permit.signing_root() });
         state.histories.insert(public_key, (number, history));
         state.slots = state.slots.max(number + 1);
         if let Some(file) = &self.file {
@@ -159,14 +171,17 @@ mod tests {
     const KEY: PublicKey = PublicKey([1; 48]);
 
     fn vote(epoch: u64, root: u8) -> Signable {
+        vote_from(epoch, epoch, root)
+    }
+
+    fn vote_from(source: u64, target: u64, root: u8) -> Signable {
         let root = Root([root; 32]);
-        let checkpoint = (epoch, root);
         let object = SignedObject::Attestation {
             slot: 0,
             index: 0,
             beacon_block_root: root,
-            source: checkpoint,
-            target: checkpoint,
+            source: (source, root),
+            target: (target, root),
         };
         Signable { object, domain: root }
     }
@@ -176,6 +191,39 @@ mod tests {
         let object =
             SignedObject::Block { slot, proposer_index: 0, parent_root: root, state_root: root, body_root: root };
         Signable { object, domain: root }
+    }
+
+    /// The slashing conditions of the consensus specification.
+    fn is_slashable(one: &Signable, other: &Signable) -> bool {
+        use consigner_rules::slashing::AgreedDuty::Attestation;
+
+        match (one.object.duty(), other.object.duty()) {
+            _ if one == other => false,
+            (
+                Some(Attestation { source_epoch: source, target_epoch: target }),
+                Some(Attestation { source_epoch: other_source, target_epoch: other_target }),
+            ) => target == other_target || source.cmp(&other_source) == other_target.cmp(&target),
+            (duty, other_duty) => duty == other_duty,
+        }
+    }
+
+    #[test]
+    fn in_any_order_exactly_the_slashable_messages_are_refused() {
+        let votes = [(1, 2, 1), (1, 2, 2), (0, 3, 1), (2, 3, 1), (1, 4, 1), (3, 5, 1)];
+        let mut messages = votes.map(|(source, target, root)| vote_from(source, target, root)).to_vec();
+        messages.extend([block(1, 1), block(1, 2), block(2, 1)]);
+
+        let count = messages.len();
+        for sequence in 0..count.pow(4) {
+            let watermarks = Watermarks::default();
+            let mut signed = Vec::new();
+            for position in 0..4 {
+                let message = messages[sequence / count.pow(position) % count];
+                let is_safe = !signed.iter().any(|earlier| is_slashable(earlier, &message));
+                assert_eq!(watermarks.judge(KEY, &message).is_ok(), is_safe, "{message:?} after {signed:?}");
+                signed.extend(is_safe.then_some(message));
+            }
+        }
     }
 
     #[test]

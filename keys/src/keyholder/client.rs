@@ -1,6 +1,5 @@
 //! The node's end of the connection: numbers requests, sends them in order, and hands out the replies.
 
-use super::order::{Order, comes_of_order};
 use super::{Answer, DataKeySecret, Identity, Recipient, Refusal, Reply, Request, SignRequest, Status, frame};
 use crate::keyring::{QUEUE_DEFAULT, SignPriority};
 use consigner_rules::primitives::ClusterId;
@@ -40,8 +39,6 @@ pub type OnRefusal = Box<dyn Fn(&Refusal, u64) + Send + Sync>;
 pub struct Keyholder {
     /// Or why there is none.
     connection: Mutex<Result<Connection, String>>,
-    /// Outlasts a connection, as the keyholder's watermarks do.
-    order: Mutex<Order>,
     on_refusal: OnceLock<OnRefusal>,
 }
 
@@ -50,24 +47,15 @@ struct Connection {
     status: Option<Status>,
     /// Signatures are limited by [`Keyholder::sign`], and all else by the keys of the state.
     requests: mpsc::UnboundedSender<(u64, Request)>,
-    unanswered: HashMap<u64, Caller>,
+    unanswered: HashMap<u64, oneshot::Sender<Reply>>,
     last_id: u64,
-}
-
-struct Caller {
-    reply: oneshot::Sender<Reply>,
-    is_overtaken: bool,
 }
 
 impl Keyholder {
     /// Not connected yet.
     #[must_use]
     pub fn new() -> Arc<Self> {
-        Arc::new(Self {
-            connection: Mutex::new(Err("it is being connected".to_owned())),
-            order: Mutex::default(),
-            on_refusal: OnceLock::new(),
-        })
+        Arc::new(Self { connection: Mutex::new(Err("it is being connected".to_owned())), on_refusal: OnceLock::new() })
     }
 
     /// Sets who is told of refusals, once.
@@ -136,19 +124,11 @@ impl Keyholder {
 
     /// Sends a request at once, so that requests keep the order of the calls. The future only waits for the reply.
     pub fn ask(&self, request: Request) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
-        self.send(request, false)
-    }
-
-    fn send(
-        &self,
-        request: Request,
-        is_overtaken: bool,
-    ) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
         let (reply, answer) = oneshot::channel();
         if let Ok(connection) = &mut *self.lock() {
             connection.last_id += 1;
             if connection.requests.send((connection.last_id, request)).is_ok() {
-                connection.unanswered.insert(connection.last_id, Caller { reply, is_overtaken });
+                connection.unanswered.insert(connection.last_id, reply);
             }
         }
         async move { Ok(answer.await.map_err(|_| KeyholderError::Gone)??) }
@@ -180,14 +160,7 @@ impl Keyholder {
         }
         let signing_root = *permit.signing_root();
         let request = SignRequest { public_key, signable, signing_root, is_agreed: permit.is_agreed(), priority };
-        let asked = {
-            // Held until the request is sent.
-            let mut order = self.order.lock().unwrap_or_else(PoisonError::into_inner);
-            let agreed = signable.object.duty().zip(permit.log_index());
-            let is_overtaken = agreed.is_some_and(|(duty, index)| order.is_overtaken(public_key, &duty, index));
-            self.send(Request::Sign(request), is_overtaken)
-        };
-        let Answer::Signature(signature) = asked.await? else {
+        let Answer::Signature(signature) = self.ask(Request::Sign(request)).await? else {
             return Err(KeyholderError::Unexpected);
         };
         Ok(signature)
@@ -209,14 +182,11 @@ impl Keyholder {
             };
             for (id, reply) in replies {
                 let caller = self.lock().as_mut().ok()?.unanswered.remove(&id);
-                let is_overtaken = caller.as_ref().is_some_and(|caller| caller.is_overtaken);
-                if let Err(refusal) = &reply
-                    && !(is_overtaken && comes_of_order(refusal))
-                {
+                if let Err(refusal) = &reply {
                     self.report(refusal, 1);
                 }
                 // The caller may have left.
-                let _unwanted = caller.map(|caller| caller.reply.send(reply));
+                let _unwanted = caller.map(|caller| caller.send(reply));
             }
         }
     }

@@ -3,7 +3,6 @@
 mod client;
 pub mod frame;
 pub mod kms;
-mod order;
 mod parcel;
 mod protocol;
 mod refusal;
