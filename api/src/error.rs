@@ -242,7 +242,7 @@ impl From<SignError> for ApiError {
             SignError::Keyholder(KeyholderError::Refused(Refusal::Slashable(_, violation))) => {
                 Self::Refused { violation, log_index: None }
             }
-            SignError::Keyholder(KeyholderError::Gone) => Self::Unavailable(error.to_string()),
+            SignError::Keyholder(KeyholderError::Gone | KeyholderError::Silent) => Self::Unavailable(error.to_string()),
             // Logged when the refusal arrived.
             SignError::Keyholder(KeyholderError::Refused(_) | KeyholderError::Unexpected) => Self::Internal,
         }

@@ -43,7 +43,7 @@ pub struct Parts {
     pub nsm: Option<Nsm>,
 }
 
-/// Confines this process, which must have one thread, and serves until its connection ends or its disk fails.
+/// Confines this process, which must have one thread, and serves until its connection ends.
 pub fn serve(parts: Parts) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(4).build()?;
     let entered = runtime.enter();
@@ -83,7 +83,7 @@ pub(crate) async fn serve_unconfined(parts: Parts, keyring: KeyringOptions, has_
     };
     tokio::select! {
         served = serving => served,
-        Err(error) = server.shared.watermarks.keep_syncing() => Err(error).context("the watermarks cannot be written"),
+        never = server.shared.watermarks.keep_syncing() => match never {},
     }
 }
 

@@ -9,15 +9,20 @@ use consigner_base::error::{Context as _, Result};
 use consigner_rules::slashing::History;
 use consigner_rules::{PublicKey, SignPermit, Signable, Violation, codec};
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::fs::{File, OpenOptions};
-use std::io::{self, Read as _};
+use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::Path;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, Once, PoisonError};
+use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
 const SLOT_BYTES: usize = 256;
 const HEADER: &[u8] = b"consigner keyholder watermarks 1\n";
+
+/// Between two attempts to write to a disk that has failed.
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
 /// The watermarks of all keys that this keyholder has signed with.
 #[derive(Default)]
@@ -37,7 +42,7 @@ struct State {
     recent: RecentSteps,
     slots: usize,
     writes: u64,
-    /// Nothing counts as on disk after a write has failed.
+    /// Nothing counts as on disk after a write has failed, until all slots are rewritten.
     failure: Option<io::Error>,
 }
 
@@ -104,7 +109,7 @@ impl Watermarks {
         state.slots = state.slots.max(number + 1);
         if let Some(file) = &self.file {
             state.writes += 1;
-            if let Err(error) = file.write_all_at(&encode(&public_key, &history), (number * SLOT_BYTES) as u64) {
+            if let Err(error) = write_slot(file, number, &public_key, &history) {
                 state.failure = Some(error);
             }
             self.written.notify_one();
@@ -123,24 +128,55 @@ impl Watermarks {
         }
     }
 
-    /// Syncs what is written, many records at once, until that fails.
-    pub(crate) async fn keep_syncing(&self) -> Result<std::convert::Infallible> {
+    /// Syncs what is written, many records at once. While that fails, [`Self::synced`] waits and the node finds the
+    /// keyholder silent. Exiting would lose the open keys, and the next process would look healthy.
+    pub(crate) async fn keep_syncing(&self) -> Infallible {
         let Some(file) = &self.file else { return std::future::pending().await };
+
+        // A child's standard error is only read at its end, and must not fill up.
+        let report = Once::new();
         loop {
             self.written.notified().await;
-            let writes = {
-                let mut state = self.lock();
-                state.failure.take().map_or(Ok(state.writes), Err)?
-            };
-            let file = Arc::clone(file);
-            tokio::task::spawn_blocking(move || file.sync_data()).await??;
-            self.synced.send_replace(writes);
+
+            let mut result = self.sync(file).await;
+            while let Err(error) = result {
+                report
+                    .call_once(|| drop(writeln!(io::stderr(), "the watermarks cannot be written, retrying: {error}")));
+                tokio::time::sleep(RETRY_PAUSE).await;
+
+                self.rewrite(file);
+                result = self.sync(file).await;
+            }
         }
+    }
+
+    async fn sync(&self, file: &Arc<File>) -> io::Result<()> {
+        let writes = {
+            let mut state = self.lock();
+            state.failure.take().map_or(Ok(state.writes), Err)?
+        };
+
+        let file = Arc::clone(file);
+        tokio::task::spawn_blocking(move || file.sync_data()).await??;
+        self.synced.send_replace(writes);
+        Ok(())
+    }
+
+    /// Writes every slot again: after a failed sync, the kernel may treat lost pages as clean.
+    fn rewrite(&self, file: &File) {
+        let mut state = self.lock();
+        let result =
+            state.histories.iter().try_for_each(|(key, (number, history))| write_slot(file, *number, key, history));
+        state.failure = result.err();
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+fn write_slot(file: &File, number: usize, public_key: &PublicKey, history: &History) -> io::Result<()> {
+    file.write_all_at(&encode(public_key, history), (number * SLOT_BYTES) as u64)
 }
 
 fn padded(bytes: &[u8]) -> [u8; SLOT_BYTES] {
@@ -265,7 +301,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_record_counts_once_it_is_synced_and_never_after_a_failed_write() {
+    async fn a_record_counts_once_it_is_synced_and_a_failed_write_is_repeated() {
         let dir = tempfile::tempdir().unwrap();
         let path = dir.path().join("watermarks");
         let mut watermarks = Watermarks::open(&path).unwrap();
@@ -273,11 +309,24 @@ mod tests {
         assert!(watermarks.synced().now_or_never().is_none());
         tokio::select! {
             () = watermarks.synced() => {}
-            failed = watermarks.keep_syncing() => panic!("{failed:?}"),
+            never = watermarks.keep_syncing() => match never {},
         }
-        watermarks.file = Some(Arc::new(File::open(&path).unwrap()));
+
+        let read_only = Arc::new(File::open(&path).unwrap());
+        let writable = watermarks.file.replace(Arc::clone(&read_only));
         drop(watermarks.judge(KEY, &vote(4, 1)).unwrap());
-        assert!(watermarks.keep_syncing().await.is_err());
+        watermarks.sync(&read_only).await.unwrap_err();
+        watermarks.rewrite(&read_only);
+        watermarks.sync(&read_only).await.unwrap_err();
         assert!(watermarks.synced().now_or_never().is_none());
+
+        drop(watermarks.judge(KEY, &vote(5, 1)).unwrap());
+        watermarks.file = writable;
+        tokio::select! {
+            () = watermarks.synced() => {}
+            never = watermarks.keep_syncing() => match never {},
+        }
+        drop(watermarks);
+        assert!(Watermarks::open(&path).unwrap().judge(KEY, &vote(5, 2)).is_err());
     }
 }

@@ -50,7 +50,7 @@ pub(crate) async fn unlock(admin: Admin, request: Request) -> Result<Json<Keyhol
         let App { keyring, key_loader, .. } = &*admin.app;
         let keyholder = keyring.keyholder().ok_or(ApiError::Internal)?;
         let failed = |error| match error {
-            KeyholderError::Gone => ApiError::Unavailable(explain(keyholder, error)),
+            KeyholderError::Gone | KeyholderError::Silent => ApiError::Unavailable(explain(keyholder, error)),
             KeyholderError::Refused(Refusal::OtherRecipient) => ApiError::OtherKeyholder(error.to_string()),
             KeyholderError::Refused(Refusal::Overloaded) => {
                 ApiError::Conflict("the keyholder has as many master keys as it takes; restart it".to_owned())

@@ -159,6 +159,16 @@ impl Facts<'_> {
         let mut reasons: Vec<&str> = reached.filter_map(|member| member.trouble.as_deref()).collect();
         reasons.sort_unstable();
         reasons.dedup();
+        let has_keyholder_error = |node: &NodeStatus| {
+            node.description.sealing.as_ref().is_some_and(|sealing| sealing.keyholder_error.is_some())
+        };
+        if self.has_quorum() && answered(self.status).all(has_keyholder_error) {
+            return critical(
+                "no keyholder works",
+                reasons.join("; "),
+                "Check each keyholder's process, memory and disk.",
+            );
+        }
         if self.has_quorum() && self.overview.keys.level >= Level::Warning {
             return critical("keys are waiting for a sealer", reasons.join("; "), CHECK_SEALER);
         }

@@ -5,6 +5,7 @@ use crate::common::harness;
 use crate::common::harness::{ATTACKED, Harness, first_epoch, key};
 use crate::common::keyholder;
 use crate::common::keyholder::SOCKET;
+use crate::common::world::LONG_LEASE;
 use consigner_chaos::fleet::{NodeConfig, SEALING_KEY, disk};
 use consigner_chaos::invariants::{genuine, s1};
 use consigner_chaos::keymanager::{KeyManager, LockedKey};
@@ -30,8 +31,8 @@ const SLASHABLE: &str = r#"consigner_keyholder_refusals_total{reason="slashable"
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "heavy load"]
-async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_they_are_replaced() {
-    let mut harness = Harness::idle(3, &MEMBERS, "").await;
+async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_they_are_back() {
+    let mut harness = Harness::idle(3, &MEMBERS, LONG_LEASE).await;
     harness.form(&MEMBERS.map(|id| keyholder::config(&harness, id, "child"))).await;
     let seed = seed();
     println!("seed {seed}");
@@ -41,6 +42,7 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
     all_sign(&harness).await;
 
     let mut outages: Vec<(u64, Range<Duration>)> = Vec::new();
+    let mut killed = Vec::new();
     for signal in [Signal::KILL, Signal::KILL, Signal::STOP] {
         let leader = vec![harness.leader(&MEMBERS).await];
         let follower = vec![harness.follower(&MEMBERS).await];
@@ -54,7 +56,18 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
             storm.challenger().challenge();
             children.iter().for_each(|pid| keyholder::signal(&harness, *pid, signal));
             for (id, pid) in nodes.into_iter().zip(children) {
-                keyholder::until_replaced(&mut harness, id, pid).await;
+                if signal == Signal::KILL {
+                    keyholder::until_replaced(&mut harness, id, pid).await;
+                    killed.push(id);
+                } else {
+                    until("the keyholder to count as down", async || {
+                        metric(&harness, id, "consigner_keyholder_up").await == 0
+                    })
+                    .await;
+                    until("another leader", async || harness.leader(&MEMBERS).await != id).await;
+                    keyholder::signal(&harness, pid, Signal::CONT);
+                    harness.until_ready(&[id]).await;
+                }
                 outages.push((id, begun..harness.now()));
             }
             storm.challenger().challenge();
@@ -64,7 +77,7 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
     storm.stop().await;
 
     for id in MEMBERS {
-        let connections = 1 + outages.iter().filter(|(node, _)| *node == id).count() as u64;
+        let connections = 1 + killed.iter().filter(|node| **node == id).count() as u64;
         assert_eq!(metric(&harness, id, "consigner_keyholder_connections_total").await, connections, "node {id}");
         assert_eq!(metric(&harness, id, SLASHABLE).await, 0, "a false alarm on node {id}");
     }

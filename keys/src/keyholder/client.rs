@@ -5,18 +5,22 @@ use crate::keyring::{QUEUE_DEFAULT, SignPriority};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, Root, SignPermit, Signature};
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::{mpsc, oneshot, watch};
 
 /// How often the keyholder is asked for its status.
-const STATUS_EVERY: Duration = Duration::from_secs(1);
+const STATUS_EVERY: Duration = Duration::from_millis(250);
 
-/// After so many periods without a status the keyholder counts as hung. Periods are counted, not time, so that a pause
-/// of the node is not held against it.
-const PERIODS_MAX: u32 = 5;
+/// After so many periods without a status, clients are sent to other nodes. Periods are counted, not time, so that a
+/// pause of the node is not held against the keyholder.
+const SLOW_PERIODS: u32 = 3;
+
+/// After so many, requests fail instead of waiting. The connection stays: the open keys would end with it.
+const SILENT_PERIODS: u32 = 20;
 
 /// Why the keyholder did not do it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -24,6 +28,12 @@ pub enum KeyholderError {
     /// It is not connected, or the connection ended before the reply.
     #[error("the keyholder is not connected")]
     Gone,
+    /// It is connected, but hangs or cannot write its watermarks.
+    #[error(
+        "the keyholder does not answer: check that the disk of its watermarks works and has room. If the process hangs, \
+         end it, provided that the master key is available to open the keys again"
+    )]
+    Silent,
     /// It refuses.
     #[error(transparent)]
     Refused(#[from] Refusal),
@@ -39,6 +49,8 @@ pub type OnRefusal = Box<dyn Fn(&Refusal, u64) + Send + Sync>;
 pub struct Keyholder {
     /// Or why there is none.
     connection: Mutex<Result<Connection, String>>,
+    /// For how many periods its status has been overdue.
+    silence: watch::Sender<u32>,
     on_refusal: OnceLock<OnRefusal>,
 }
 
@@ -55,7 +67,11 @@ impl Keyholder {
     /// Not connected yet.
     #[must_use]
     pub fn new() -> Arc<Self> {
-        Arc::new(Self { connection: Mutex::new(Err("it is being connected".to_owned())), on_refusal: OnceLock::new() })
+        Arc::new(Self {
+            connection: Mutex::new(Err("it is being connected".to_owned())),
+            silence: watch::Sender::new(0),
+            on_refusal: OnceLock::new(),
+        })
     }
 
     /// Sets who is told of refusals, once.
@@ -81,7 +97,7 @@ impl Keyholder {
             let why = tokio::select! {
                 refused = self.receive(reader) => refused,
                 _ = send => None,
-                () = self.watch() => Some(format!("it has not answered for {PERIODS_MAX} s")),
+                never = self.watch() => match never {},
             };
             let why = why.unwrap_or_else(|| "the connection has ended".to_owned());
             self.disconnect(why.clone());
@@ -92,12 +108,32 @@ impl Keyholder {
     /// Fails all requests, with this reason for [`Self::trouble`].
     pub fn disconnect(&self, why: String) {
         *self.lock() = Err(why);
+        self.silence.send_replace(0);
     }
 
-    /// Why it is not connected.
+    /// Why it cannot be used.
     #[must_use]
     pub fn trouble(&self) -> Option<String> {
+        self.trouble_after(SILENT_PERIODS)
+    }
+
+    /// Why clients should ask another node. This comes before [`Self::trouble`].
+    #[must_use]
+    pub fn not_ready(&self) -> Option<String> {
+        self.trouble_after(SLOW_PERIODS)
+    }
+
+    fn trouble_after(&self, periods: u32) -> Option<String> {
+        if *self.silence.borrow() >= periods {
+            return Some(KeyholderError::Silent.to_string());
+        }
         self.lock().as_ref().err().map(|why| format!("no keyholder: {why}"))
+    }
+
+    /// Returns once it is silent, or once it is not.
+    pub(crate) async fn until_silent_is(&self, is_silent: bool) {
+        // `self` holds the sender, so the channel cannot close.
+        drop(self.silence.subscribe().wait_for(|periods| (*periods >= SILENT_PERIODS) == is_silent).await);
     }
 
     /// Who it was when it was connected.
@@ -110,7 +146,7 @@ impl Keyholder {
         self.lock().as_ref().map(|connection| connection.identity.recipient).map_err(|_| KeyholderError::Gone)
     }
 
-    /// Its last status, a second old at most.
+    /// Its last status.
     #[must_use]
     pub fn status(&self) -> Option<Status> {
         self.lock().as_ref().ok()?.status.clone()
@@ -124,6 +160,23 @@ impl Keyholder {
 
     /// Sends a request at once, so that requests keep the order of the calls. The future only waits for the reply.
     pub fn ask(&self, request: Request) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
+        // The node's record of the keys there relies on these arriving, however late.
+        let must_arrive = matches!(request, Request::Hold(_) | Request::Release(_) | Request::KeepDataKeys(_));
+        let mut silence = self.silence.subscribe();
+        let reply = (must_arrive || *silence.borrow() < SILENT_PERIODS).then(|| self.send(request));
+
+        async move {
+            let reply = reply.ok_or(KeyholderError::Silent)?;
+            tokio::select! {
+                biased;
+                reply = reply => reply,
+                _ = silence.wait_for(|periods| *periods >= SILENT_PERIODS), if !must_arrive => Err(KeyholderError::Silent),
+            }
+        }
+    }
+
+    /// Like [`Self::ask`], but waits for as long as the connection lasts.
+    fn send(&self, request: Request) -> impl Future<Output = Result<Answer, KeyholderError>> + use<> {
         let (reply, answer) = oneshot::channel();
         if let Ok(connection) = &mut *self.lock() {
             connection.last_id += 1;
@@ -191,24 +244,26 @@ impl Keyholder {
         }
     }
 
-    /// Ends when the keyholder hangs.
-    async fn watch(&self) {
+    /// Measures its silence.
+    async fn watch(&self) -> Infallible {
         loop {
-            let mut asked = pin!(self.refresh_status());
-            let mut periods = 0;
+            let mut asked = pin!(async { self.note_status(self.send(Request::Status).await) });
             while tokio::time::timeout(STATUS_EVERY, &mut asked).await.is_err() {
-                periods += 1;
-                if periods == PERIODS_MAX {
-                    return;
-                }
+                self.silence.send_modify(|periods| *periods = periods.saturating_add(1));
             }
+
+            self.silence.send_if_modified(|periods| std::mem::take(periods) > 0);
             tokio::time::sleep(STATUS_EVERY).await;
         }
     }
 
     /// Asks for [`Self::status`] now.
     pub async fn refresh_status(&self) {
-        if let Ok(Answer::Status(mut status)) = self.ask(Request::Status).await {
+        self.note_status(self.ask(Request::Status).await);
+    }
+
+    fn note_status(&self, reply: Result<Answer, KeyholderError>) {
+        if let Ok(Answer::Status(mut status)) = reply {
             status.refusals.drain(..).for_each(|(refusal, times)| self.report(&refusal, times));
             if let Ok(connection) = &mut *self.lock() {
                 connection.status = Some(status);
@@ -224,5 +279,30 @@ impl Keyholder {
 
     fn lock(&self) -> MutexGuard<'_, Result<Connection, String>> {
         self.connection.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn silence_fails_requests_but_keeps_the_connection_and_what_must_arrive() {
+        let root = Root([0; 32]);
+        let identity =
+            Identity { tls_key: root, recipient: Recipient(root), node_key: root, settings: root, document: None };
+        let keyholder = Keyholder::new();
+        let (stream, _unanswering) = tokio::io::duplex(4096);
+        let connection = pin!(keyholder.connect(stream, identity));
+
+        tokio::select! {
+            why = connection => panic!("disconnected: {why}"),
+            result = keyholder.attest(root) => assert_eq!(result.err(), Some(KeyholderError::Silent)),
+        }
+
+        let sent = keyholder.unanswered();
+        assert_eq!(keyholder.attest(root).await.err(), Some(KeyholderError::Silent));
+        keyholder.release(PublicKey([1; 48]));
+        assert_eq!(keyholder.unanswered(), sent + 1, "only the release is queued");
     }
 }

@@ -76,7 +76,9 @@ impl From<KeyholderError> for SignError {
         match error {
             KeyholderError::Refused(Refusal::UnknownKey) => Self::UnknownKey,
             KeyholderError::Refused(Refusal::Overloaded) => Self::Overloaded,
-            KeyholderError::Refused(_) | KeyholderError::Gone | KeyholderError::Unexpected => Self::Keyholder(error),
+            KeyholderError::Refused(_) | KeyholderError::Gone | KeyholderError::Silent | KeyholderError::Unexpected => {
+                Self::Keyholder(error)
+            }
         }
     }
 }

@@ -5,11 +5,14 @@
 use super::index::{DataKeyIndex, OpenDataKey};
 use super::{KeyLoader, KeyLoaderError};
 use crate::bls::SecretKey;
-use crate::keyholder::{Answer, DataKeySecret, HandOver, Identity, KeyholderError, Parcel, Refusal, Request};
+use crate::keyholder::{
+    Answer, DataKeySecret, HandOver, Identity, Keyholder, KeyholderError, Parcel, Refusal, Request,
+};
 use crate::memory::scrubbed;
 use consigner_base::error::Error;
 use consigner_rules::PublicKey;
 use consigner_rules::command::SealedKey;
+use std::convert::Infallible;
 use std::sync::Arc;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::runtime::Handle;
@@ -22,13 +25,30 @@ impl KeyLoader {
         let Some(keyholder) = self.keyring.keyholder() else { return "the keys are in this process".to_owned() };
         let connection = keyholder.connect(stream, identity);
         self.retry();
-        let why = connection.await;
+        let why = tokio::select! {
+            why = connection => why,
+            never = self.follow_silence(keyholder) => match never {},
+        };
+
         let mut index = self.index();
         self.keyring.public_keys().iter().for_each(|public_key| self.keyring.note_lost(public_key));
         index.close_all();
         drop(index);
         self.changed.send_replace(());
         why
+    }
+
+    /// Wakes the tasks that depend on [`Self::keyholder_trouble`].
+    async fn follow_silence(&self, keyholder: &Keyholder) -> Infallible {
+        loop {
+            keyholder.until_silent_is(true).await;
+            tracing::error!(why = %KeyholderError::Silent, "this node signs nothing until its keyholder answers");
+            self.changed.send_replace(());
+
+            keyholder.until_silent_is(false).await;
+            tracing::info!("the keyholder answers again");
+            self.retry();
+        }
     }
 
     /// Passes on a master key that was encrypted for the keyholder, and opens what waits for it.
@@ -97,7 +117,7 @@ impl KeyLoader {
         Ok(sealed)
     }
 
-    /// Why the keyholder is not connected, if there is one.
+    /// Why the keyholder cannot be used, if there is one.
     #[must_use]
     pub fn keyholder_trouble(&self) -> Option<String> {
         self.keyring.keyholder()?.trouble()

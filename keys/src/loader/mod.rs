@@ -51,7 +51,7 @@ impl From<KeyholderError> for KeyLoaderError {
     fn from(error: KeyholderError) -> Self {
         match error {
             KeyholderError::Refused(Refusal::DataKeyClosed(data_key)) => Self::NotOpen { data_key },
-            KeyholderError::Refused(_) | KeyholderError::Gone | KeyholderError::Unexpected => {
+            KeyholderError::Refused(_) | KeyholderError::Gone | KeyholderError::Silent | KeyholderError::Unexpected => {
                 Self::Sealer(error.into())
             }
         }
@@ -308,7 +308,10 @@ impl KeyLoader {
     pub fn not_ready(&self) -> Option<String> {
         let status = self.status();
         let is_unfit = status.is_opening || status.closed_keys() > self.keyring.len() || self.keyring.is_empty();
-        self.keyholder_trouble().or_else(|| status.trouble().filter(|_| is_unfit))
+        self.keyring
+            .keyholder()
+            .and_then(|keyholder| keyholder.not_ready())
+            .or_else(|| status.trouble().filter(|_| is_unfit))
     }
 
     fn sealer(&self, kind: &str) -> Result<&Arc<dyn Sealer>, KeyLoaderError> {

@@ -48,7 +48,7 @@ fn describe() {
     describe_gauge!(MEMORY_LOCKED, "1 while all secrets lie in locked memory");
     describe_gauge!(SEALER_UP, "0 while a sealer does not open its data keys, or would not after a restart");
     describe_gauge!(KEYS_CLOSED, "Keys of the cluster that are not open on this node");
-    describe_gauge!(KEYHOLDER_UP, "1 while the keyholder is connected; only on a node that has one");
+    describe_gauge!(KEYHOLDER_UP, "1 while the keyholder is connected and answers; only on a node that has one");
     describe_counter!(keyholder::CONNECTIONS, "Connections to the keyholder; each but the first follows its loss");
     describe_counter!(keyholder::REFUSALS, "What the keyholder refused, or the node refused of it, by reason");
     describe_counter!("consigner_keys_not_opened_total", "Sealed keys of the cluster that this node cannot open");
