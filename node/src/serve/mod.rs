@@ -24,6 +24,7 @@ mod parts;
 mod pid_file;
 pub mod preflight;
 pub mod readiness;
+mod redirects;
 mod refusals;
 mod reload;
 pub mod sealers;
@@ -136,6 +137,8 @@ impl Node {
         if let Some(link) = link {
             spawn_essential("keeps the keyholder", link.run(cluster.clone()), &signing, &on_fatal);
         }
+        let reporting = redirects::report_missing_keys(cluster.clone(), parts.key_loader.clone());
+        spawn_essential("reports missing keys", reporting, &background, &on_fatal);
         start_import(&config, app.clone(), &readiness, &background);
         let telling = starting::tell_until_ready(app.clone(), readiness.clone(), begun);
         tokio::spawn(background.clone().run_until_cancelled_owned(telling));

@@ -18,19 +18,34 @@ pub struct Liveness {
     pub timing: Timing,
     pub lease: Lease,
     pub elections: Elections,
+    /// See [`crate::Cluster::set_lacks_keys`].
+    lacks_keys: AtomicBool,
+    /// The same of the leader, from its last answer to a ping.
+    leader_lacks_keys: AtomicBool,
     stopping: AtomicBool,
 }
 
 impl Liveness {
     pub fn new(node_id: u64, timing: Timing) -> Self {
         let elections = Elections::new(node_id, &timing);
-        Self { lease: Lease::new(timing.lease), elections, timing, stopping: AtomicBool::new(false) }
+        Self {
+            lease: Lease::new(timing.lease),
+            elections,
+            timing,
+            lacks_keys: AtomicBool::new(false),
+            leader_lacks_keys: AtomicBool::new(false),
+            stopping: AtomicBool::new(false),
+        }
     }
 
     /// From now on this node is not ready, does not lead and stands for no election.
     pub fn stop(&self) {
         self.stopping.store(true, Ordering::Relaxed);
         self.elections.retire();
+    }
+
+    pub fn leader_lacks_keys(&self) -> bool {
+        self.leader_lacks_keys.load(Ordering::Relaxed)
     }
 
     pub fn is_stopping(&self) -> bool {

@@ -8,6 +8,7 @@ use crate::peer::wire::{self, Pong};
 use crate::types::Leadership;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
+use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 
 /// Pings per lease length.
@@ -98,6 +99,7 @@ async fn renew_lease(cluster: &Cluster) {
             if let Some(pong) = pong
                 && let Some(since) = pong.renews_from(sent)
             {
+                cluster.liveness.leader_lacks_keys.store(pong.lacks_keys, Ordering::Relaxed);
                 renew(id, pong.commit_index, since).await;
             }
         }
@@ -113,6 +115,12 @@ impl Cluster {
         let leads = leadership(&now, self.liveness.elections.lacks_quorum()) == Leadership::This;
         let overdue = self.liveness.lease.overdue(self.node_id()).filter(|_| leads);
         let commit_index = self.consensus.commit_index();
-        Pong::new(now.current_term, commit_index, overdue)
+        let lacks_keys = self.liveness.lacks_keys.load(Ordering::Relaxed);
+        Pong { lacks_keys, ..Pong::new(now.current_term, commit_index, overdue) }
+    }
+
+    /// While this is set on the leader, followers sign for their clients instead of redirecting them.
+    pub fn set_lacks_keys(&self, lacks_keys: bool) {
+        self.liveness.lacks_keys.store(lacks_keys, Ordering::Relaxed);
     }
 }

@@ -279,12 +279,15 @@ pub struct Pong {
     /// If it leads: by how much its acknowledgement is too old for `leads`. One from a distant quorum nearly always is.
     #[serde(default)]
     pub overdue: Option<Duration>,
+    /// Whether it cannot sign with all keys, so that no client should be redirected to it.
+    #[serde(default)]
+    pub lacks_keys: bool,
 }
 
 impl Pong {
     /// `overdue` is `None` for a node that does not lead.
     pub fn new(term: u64, commit_index: Option<u64>, overdue: Option<Duration>) -> Self {
-        Self { leads: overdue == Some(Duration::ZERO), term, commit_index, overdue }
+        Self { leads: overdue == Some(Duration::ZERO), term, commit_index, overdue, lacks_keys: false }
     }
 
     /// The start of the follower's lease, if any. It is moved back by the time that the leader is overdue.

@@ -148,9 +148,11 @@ impl Cluster {
     }
 
     /// Whether a client may be redirected to this leader: it answered recently and its process is not known to be gone.
-    /// Otherwise clients would be sent to a dead leader until the next election.
+    /// Otherwise clients would be sent to a dead leader until the next election. It must also be able to sign.
     fn is_there(&self, leader: u64) -> bool {
-        self.liveness.lease.vouches_for(leader) && self.peers.links.is_connected(leader)
+        self.liveness.lease.vouches_for(leader)
+            && self.peers.links.is_connected(leader)
+            && !self.liveness.leader_lacks_keys()
     }
 
     /// Waits until this node has applied the given policy version. Returns whether it did in time.

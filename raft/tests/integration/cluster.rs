@@ -156,6 +156,25 @@ async fn a_follower_redirects_only_to_a_leader_that_lives() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn nobody_is_redirected_to_a_leader_that_lacks_keys() {
+    let lab = Lab::up(3, 1_000).await;
+    let (_, follower) = until_redirected(&lab).await;
+
+    // On every node, so that an election changes nothing.
+    for id in 1..=3 {
+        lab.cluster(id).set_lacks_keys(true);
+    }
+
+    let mut permits_in_a_row = 0;
+    until("ten permits in a row at the follower", async || {
+        let result = ask_for_the_leader(lab.cluster(follower), 1_000_000).await;
+        permits_in_a_row = if result.is_ok() { permits_in_a_row + 1 } else { 0 };
+        permits_in_a_row == 10
+    })
+    .await;
+}
+
 fn api_url_of(id: u64) -> String {
     format!("https://127.0.0.1:{id}")
 }

@@ -1,4 +1,4 @@
-//! A leader without its keys gives way to a member that has them: followers would go on redirecting clients to it.
+//! A leader without its keys gives way to a member that has them: a leader-only balancer knows no other node.
 
 use consigner_keys::KeyLoader;
 use consigner_raft::{Cluster, Leadership};
