@@ -240,7 +240,11 @@ fn wanted_sealer(asked: Option<&str>, views: &[View]) -> Result<String> {
             );
         }
         if sealer_of(view, wanted).is_none() {
-            bail!("node {node} has no sealer of kind {wanted}: set up keys.sealer.{wanted} and restart it");
+            bail!(
+                "node {node} has no sealer of kind {wanted}: set up keys.sealer.{wanted} and restart it, but only if the \
+                 present master key still works. If that is lost, a restart loses the open keys: see \"If a master key \
+                 is lost\" in docs/KEYS.md"
+            );
         }
     }
     Ok(wanted.to_owned())
@@ -269,7 +273,7 @@ fn agree(kind: &str, views: &[View]) -> Result<()> {
         views.iter().filter_map(|(node, view)| Some(format!("node {node} has {}", sealer_of(view, kind)?.master)));
     bail!(
         "the members disagree on the master key of sealer {kind}: {}; no key was moved: give all the same \
-         keys.sealer.{kind}, restart those that change, and repeat the command",
+         keys.sealer.{kind}, restart those that change unless a sealer fails there, and repeat the command",
         each.collect::<Vec<_>>().join(", ")
     )
 }

@@ -83,7 +83,10 @@ pub fn running(trust: &Trust, shown: &Shown) -> Verdict {
     weaknesses.extend(status.into_iter().flat_map(|status| weaknesses_of(status, is_enclave)));
     let keys = status.map(|status| format!(", holds {} keys", status.keys)).unwrap_or_default();
     let sandbox = if status.is_some_and(|status| status.landlock) { "seccomp, Landlock" } else { "seccomp" };
-    let verdict = Verdict::worst(weaknesses, format!("{sandbox}, locked memory"));
+    let may_have_own_file = !is_enclave && status.is_some_and(|status| !status.node_has_master_key);
+    let caveat =
+        if may_have_own_file { "; whether a --key-file of its own is still there cannot be checked" } else { "" };
+    let verdict = Verdict::worst(weaknesses, format!("{sandbox}, locked memory{caveat}"));
     Verdict { reason: format!("{form}{keys}: {}", verdict.reason), ..verdict }
 }
 
