@@ -13,7 +13,7 @@ use crate::limits::{Limiter, Limits};
 use crate::reload::Reloader;
 use consigner_keys::{DecryptPool, KeyLoader, Keyring};
 use consigner_net::oauth::TokenVerifier;
-use consigner_net::{Balancers, HostAllowlist, LogThrottle};
+use consigner_net::{Balancers, Budget, HostAllowlist, LogThrottle};
 use consigner_raft::{Cluster, Unavailable};
 use consigner_rules::Network;
 use consigner_rules::command::ClusterIdentity;
@@ -131,8 +131,8 @@ pub(crate) struct ListenerState {
     pub(crate) bounds: SourceRulesCache,
     pub(crate) limiter: Limiter,
     pub(crate) sign_requests: ConcurrencyLimit,
-    /// One permit per KiB of sign bodies in memory.
-    pub(crate) body_kib: Arc<Semaphore>,
+    /// The sign bodies in memory.
+    pub(crate) body_bytes: Budget,
     pub(crate) large_parses: Arc<Semaphore>,
     pub(crate) history_files: Arc<Semaphore>,
     pub(crate) key_calls: Arc<Semaphore>,
@@ -144,7 +144,6 @@ pub(crate) struct ListenerState {
 
 impl ListenerState {
     pub(crate) fn new(app: Arc<App>, listener: ListenerKind) -> Self {
-        let body_kib = (app.limits.body_bytes_in_flight_max / 1024).min(Semaphore::MAX_PERMITS);
         Self {
             listener,
             node_ready: Arc::new(|| Ok(())),
@@ -152,7 +151,7 @@ impl ListenerState {
             bounds: SourceRulesCache::new(app.cluster.clone()),
             limiter: Limiter::new(&app.limits, listener),
             sign_requests: ConcurrencyLimit::new(app.limits.sign_requests_max),
-            body_kib: Arc::new(Semaphore::new(body_kib)),
+            body_bytes: Budget::new(app.limits.body_bytes_in_flight_max),
             large_parses: Arc::new(Semaphore::new(LARGE_PARSES_MAX)),
             history_files: Arc::new(Semaphore::new(HISTORY_FILES_MAX)),
             key_calls: Arc::new(Semaphore::new(KEY_CALLS_MAX)),

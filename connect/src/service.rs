@@ -13,7 +13,7 @@ use super::surface::{self, AllowedRequest, Refusal, RetryPolicy, ServedApis};
 use super::telemetry;
 use bytes::Bytes;
 use consigner_net::wire::{error_body, error_response};
-use consigner_net::{BodyError, BodyReader, HostAllowlist, HttpService, LogThrottle, Response};
+use consigner_net::{BodyError, BodyReader, Budget, HostAllowlist, HttpService, LogThrottle, Response};
 use http::header::{ACCEPT, ALLOW, CACHE_CONTROL, CONTENT_TYPE, RETRY_AFTER, USER_AGENT};
 use http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use http_body_util::Full;
@@ -38,7 +38,7 @@ const KEY_BODY_TIME: Duration = Duration::from_secs(60);
 const KEY_CALLS_MAX: usize = 4;
 
 /// Memory of all bodies together: many small ones, a few blocks.
-const BODIES_KIB_MAX: usize = 256 << 10;
+const BODIES_BYTES_MAX: usize = 256 << 20;
 
 /// Concurrent requests, waiting ones included; each holds a connection or a stream.
 const ADMITTED_MAX: usize = 2048;
@@ -65,7 +65,7 @@ struct Shared {
     deadline: Duration,
     admitted: Semaphore,
     slots: Semaphore,
-    bodies_kib: Arc<Semaphore>,
+    body_bytes: Budget,
     log_throttle: LogThrottle,
 }
 
@@ -101,7 +101,7 @@ pub(super) fn new(
         deadline,
         admitted: Semaphore::new(ADMITTED_MAX),
         slots: Semaphore::new(IN_FLIGHT_MAX),
-        bodies_kib: Arc::new(Semaphore::new(BODIES_KIB_MAX)),
+        body_bytes: Budget::new(BODIES_BYTES_MAX),
         log_throttle: LogThrottle::default(),
     });
     tower::service_fn(move |request| {
@@ -167,7 +167,8 @@ impl Shared {
 
     fn reader(&self, bytes_max: usize, deadline: Instant, is_secret: bool) -> BodyReader<'_> {
         let time_max = deadline.saturating_duration_since(Instant::now());
-        BodyReader { bytes_max, time_max, budget: Some(&self.bodies_kib), is_secret }
+        let caller = if is_secret { "key manager" } else { "duties" };
+        BodyReader { bytes_max, time_max, budget: Some((&self.body_bytes, caller)), is_secret }
     }
 
     /// Logs at most a few lines per second. A wrong path or method is logged at DEBUG only.

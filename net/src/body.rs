@@ -1,14 +1,16 @@
 //! Reads bodies within limits on their size, their duration, and the memory that they share.
 
+use crate::budget::{Budget, Share};
 use bytes::Bytes;
 use http_body_util::BodyExt as _;
 use hyper::body::{Body, Incoming};
 use std::fmt;
 use std::ops::Deref;
-use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use zeroize::{Zeroize as _, Zeroizing};
+
+/// Bodies are charged for each full unit. So most duties cost nothing, and only the number of requests limits them.
+const UNIT_BYTES: usize = 4 << 10;
 
 /// Why the body of a request could not be read.
 #[derive(Debug, thiserror::Error)]
@@ -19,7 +21,7 @@ pub enum BodyError {
         /// The limit.
         bytes_max: usize,
     },
-    /// All bodies together would exceed their memory budget.
+    /// The caller's bodies would exceed their part of the memory budget.
     #[error("too many request bodies are in flight")]
     NoRoom,
     /// It did not arrive in time.
@@ -33,7 +35,7 @@ pub enum BodyError {
 /// A whole body. Its share of the memory budget is given back when it is dropped.
 pub struct BufferedBody {
     bytes: Bytes,
-    _share: Option<OwnedSemaphorePermit>,
+    _shares: Vec<Share>,
 }
 
 impl Deref for BufferedBody {
@@ -66,8 +68,8 @@ pub struct BodyReader<'a> {
     pub bytes_max: usize,
     /// From its first byte to its last.
     pub time_max: Duration,
-    /// One permit for each KiB that all bodies may hold together.
-    pub budget: Option<&'a Arc<Semaphore>>,
+    /// The bytes that all bodies may hold together, and the caller to charge.
+    pub budget: Option<(&'a Budget, &'a str)>,
     /// Whether the memory is erased afterwards. The copies that TLS and HTTP make on the way here are not.
     pub is_secret: bool,
 }
@@ -95,30 +97,21 @@ impl BodyReader<'_> {
         }
         let mut buffer =
             if self.is_secret { Buffer::Secret(Zeroizing::new(Vec::with_capacity(declared))) } else { Buffer::Empty };
-        let mut share = None;
+        let mut shares = Vec::new();
         while let Some(frame) = body.frame().await {
             let Ok(data) = frame.map_err(|error| BodyError::Broken(error.into()))?.into_data() else { continue };
             let total = buffer.len() + data.len();
             if total > self.bytes_max {
                 return Err(too_large);
             }
-            self.reserve(&mut share, total)?;
+
+            let units = total / UNIT_BYTES - buffer.len() / UNIT_BYTES;
+            if let Some((budget, caller)) = self.budget.filter(|_| units > 0) {
+                shares.push(budget.take(caller, units * UNIT_BYTES).ok_or(BodyError::NoRoom)?);
+            }
             buffer.push(data);
         }
-        Ok(BufferedBody { bytes: buffer.into_bytes(), _share: share })
-    }
-
-    /// Grows a share of the budget until it covers `bytes`.
-    fn reserve(self, share: &mut Option<OwnedSemaphorePermit>, bytes: usize) -> Result<(), BodyError> {
-        let missing = bytes.div_ceil(1024).saturating_sub(share.as_ref().map_or(0, OwnedSemaphorePermit::num_permits));
-        let Some(budget) = self.budget.filter(|_| missing > 0) else { return Ok(()) };
-        let missing = u32::try_from(missing).map_err(|_| BodyError::NoRoom)?;
-        let more = budget.clone().try_acquire_many_owned(missing).map_err(|_| BodyError::NoRoom)?;
-        match share {
-            Some(share) => share.merge(more),
-            None => *share = Some(more),
-        }
-        Ok(())
+        Ok(BufferedBody { bytes: buffer.into_bytes(), _shares: shares })
     }
 }
 

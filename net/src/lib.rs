@@ -15,6 +15,7 @@
 //! What a request means and who may make it is decided in `rules` and `api`.
 
 mod body;
+mod budget;
 pub mod channel;
 pub mod client;
 mod dial;
@@ -33,6 +34,7 @@ pub mod tls;
 pub mod wire;
 
 pub use body::{BodyError, BodyReader, BufferedBody};
+pub use budget::{Budget, Share};
 pub use channel::{ChannelError, Detour, PeerChannel, Tunnel, tunnel_behind};
 pub use client::{ClientError, HttpsClient, Response};
 pub use error::Invalid;

@@ -1,10 +1,8 @@
 //! The limits of request bodies.
 
 use axum::extract::Request;
-use consigner_net::{BodyError, BodyReader, BufferedBody};
-use std::sync::Arc;
+use consigner_net::{BodyError, BodyReader, Budget, BufferedBody};
 use std::time::Duration;
-use tokio::sync::Semaphore;
 
 /// The limits for one kind of body.
 #[derive(Debug, Clone, Copy)]
@@ -27,11 +25,11 @@ impl BodyLimits {
     pub(crate) const SECRET_KEYS: Self = Self { bytes_max: 32 << 20, time_max: Duration::from_secs(60) };
 }
 
-/// Reads the whole body. `budget` counts the KiB that all bodies share. After an error, `drain` discards the rest.
+/// Reads the whole body, charging a caller in `budget`. After an error, `drain` discards the rest.
 pub(crate) async fn read(
     request: Request,
     BodyLimits { bytes_max, time_max }: BodyLimits,
-    budget: Option<&Arc<Semaphore>>,
+    budget: Option<(&Budget, &str)>,
 ) -> Result<BufferedBody, BodyError> {
     BodyReader { bytes_max, time_max, budget, is_secret: false }.read(request.into_body()).await
 }

@@ -6,10 +6,6 @@ use std::convert::Infallible;
 
 const RULES: BodyLimits = BodyLimits { bytes_max: 4096, time_max: Duration::from_secs(5) };
 
-fn semaphore(permits: usize) -> Arc<Semaphore> {
-    Arc::new(Semaphore::new(permits))
-}
-
 /// A body of unknown length, as a chunked request has it.
 fn chunked(chunks: Vec<usize>) -> Request {
     let pieces = chunks.into_iter().map(|length| Ok::<_, Infallible>(Bytes::from(vec![7_u8; length])));
@@ -64,14 +60,18 @@ async fn a_declared_length_over_the_limit_is_refused_before_anything_is_read() {
 
 #[tokio::test]
 async fn bodies_share_their_memory_and_give_it_back() {
-    let room = semaphore(3);
-    let held = read(chunked(vec![1024, 1]), RULES, Some(&room)).await.unwrap();
-    assert_eq!(room.available_permits(), 1);
-    let refused = read(chunked(vec![1024, 1]), RULES, Some(&room)).await;
+    let budget = Budget::new(2 * 4096);
+    let read_for = |caller, bytes: usize| read(chunked(vec![1, bytes - 1]), RULES, Some((&budget, caller)));
+
+    let held = read_for("greedy", 4096).await.unwrap();
+    let refused = read_for("greedy", 4096).await;
     assert!(matches!(refused, Err(BodyError::NoRoom)), "{refused:?}");
-    assert_eq!(room.available_permits(), 1, "a refused body keeps nothing");
+
+    let _other = read_for("other", 4096).await.expect("half is left to others");
+    read_for("greedy", 4095).await.expect("a small body is not charged");
+
     drop(held);
-    assert_eq!(room.available_permits(), 3);
+    read_for("greedy", 4096).await.expect("a refused body keeps nothing");
 }
 
 #[tokio::test(start_paused = true)]

@@ -47,7 +47,7 @@ pub(crate) async fn post(
     };
     let target = request.extensions().get::<OriginalTarget>().cloned();
     let mut attempt = SignAttempt::begin(&client, None);
-    let batch = steps::read(&shared, request, SignBatch::parse).await;
+    let batch = steps::read(&client, request, SignBatch::parse).await;
     let counted = batch.and_then(|batch| Ok((client.count_calls(batch.requests.len().saturating_sub(1))?, batch)));
     let (too_many, SignBatch { identifiers, requests }) = counted.inspect_err(|error| attempt.answered(Some(error)))?;
     let mut attempts = attempt.one_for_each(&requests);

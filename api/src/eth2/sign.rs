@@ -35,7 +35,7 @@ pub(crate) async fn post(
     let mut attempt = SignAttempt::begin(&client, Some(key));
     let signature = async {
         let request =
-            steps::read(&shared, request, move |body, network| SignRequest::parse(key, body, network)).await?;
+            steps::read(&client, request, move |body, network| SignRequest::parse(key, body, network)).await?;
         attempt.parsed(&request);
         let mut signed = steps::sign(&[request], &client, routing, slice::from_mut(&mut attempt)).await;
         signed.pop().unwrap_or(Err(ApiError::Internal))

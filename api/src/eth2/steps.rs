@@ -3,7 +3,6 @@
 use super::attempt::SignAttempt;
 use super::trace;
 use crate::admission::{BodyLimits, Client, read_body};
-use crate::app::ListenerState;
 use crate::error::ApiError;
 use crate::limits::concurrency::{Slot, label, urgency};
 use crate::metrics;
@@ -33,12 +32,13 @@ pub(super) type Signed = Result<Signature, ApiError>;
 
 /// Reads and parses, in a slot for readers.
 pub(super) async fn read<T: Send + 'static>(
-    shared: &ListenerState,
+    client: &Client,
     request: Request,
     parse: impl FnOnce(&[u8], &Network) -> Result<T, ParseError> + Send + 'static,
 ) -> Result<T, ApiError> {
-    let _slot = shared.sign_requests.reader().ok_or_else(|| shed("sign_readers"))?;
-    let body = read_body(request, BODY, Some(&shared.body_kib)).await?;
+    let shared = &client.shared;
+    let _slot = shared.sign_requests.reader(&client.name).ok_or_else(|| shed("sign_readers"))?;
+    let body = read_body(request, BODY, Some((&shared.body_bytes, &client.name))).await?;
     let network = &shared.app.network;
     if body.len() <= LARGE_BODY_BYTES {
         return Ok(parse(&body, network).inspect_err(metrics::not_parsed)?);
@@ -65,7 +65,12 @@ pub(super) async fn sign(
     let app = &client.shared.app;
     let admit: Admit<'_> = &|state, request| client.may_sign(state, request);
     let (share, slots) = take_slots(requests, client, priority);
-    let (served, unserved) = requests.split_at(slots.as_ref().map_or(0, Slot::count));
+    let spare = match (share, &slots) {
+        (Priority::Blocks, None) => client.shared.sign_requests.spare_block(&client.name),
+        _ => None,
+    };
+    let (served, unserved) = requests.split_at(slots.as_ref().map_or(usize::from(spare.is_some()), Slot::count));
+
     let now = Instant::now();
     attempts.iter_mut().take(served.len()).for_each(|attempt| attempt.asks(now));
     let mut results = Vec::new();

@@ -4,11 +4,15 @@
 //! the slots that other duties must leave free, and blocks those that attestations must leave free. Nobody waits.
 
 use consigner_keys::SignPriority;
+use consigner_net::{Budget, Share};
 use consigner_rules::message::Priority;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Requests that may be reading their body, for each that may be served: slow bodies must not crowd out the rest.
+/// Requests of one client that may be reading their body, for each that may be served.
 const READERS_PER_SLOT: usize = 2;
+
+/// Blocks that are served beyond the limit, so that a client who fills it with its own keeps nobody from proposing.
+const SPARE_BLOCKS: usize = 16;
 
 /// The percentage of slots in use from which a priority is refused.
 const fn percent(priority: Priority) -> usize {
@@ -42,7 +46,8 @@ pub(crate) const fn label(priority: Priority) -> &'static str {
 /// The slots of one listener.
 #[derive(Debug)]
 pub(crate) struct ConcurrencyLimit {
-    readers: AtomicUsize,
+    readers: Budget,
+    spare_blocks: Budget,
     served: AtomicUsize,
     served_max: usize,
 }
@@ -58,12 +63,20 @@ pub(crate) struct Slot<'a> {
 impl ConcurrencyLimit {
     /// `served_max` sign requests are served at one time; at least one.
     pub(crate) fn new(served_max: usize) -> Self {
-        Self { readers: AtomicUsize::new(0), served: AtomicUsize::new(0), served_max: served_max.max(1) }
+        let served_max = served_max.max(1);
+        // One client gets half of a budget.
+        let readers = Budget::new(served_max.saturating_mul(2 * READERS_PER_SLOT));
+        Self { readers, spare_blocks: Budget::new(SPARE_BLOCKS), served: AtomicUsize::new(0), served_max }
     }
 
-    /// A slot for reading and parsing a body; `None` when all are taken.
-    pub(crate) fn reader(&self) -> Option<Slot<'_>> {
-        take(&self.readers, 1, self.served_max.saturating_mul(READERS_PER_SLOT))
+    /// A slot for reading and parsing a body; `None` when the client has taken its part.
+    pub(crate) fn reader(&self, client: &str) -> Option<Share> {
+        self.readers.take(client, 1)
+    }
+
+    /// A slot for a block that has found no other.
+    pub(crate) fn spare_block(&self, client: &str) -> Option<Share> {
+        self.spare_blocks.take(client, 1)
     }
 
     /// Slots for so many signatures; `None` when this priority's share has no room for all of them.
@@ -144,7 +157,7 @@ mod tests {
         }
         assert_eq!(bound(usize::MAX, Priority::Blocks), usize::MAX);
         assert!(PRIORITIES.windows(2).all(|pair| bound(usize::MAX, pair[0]) < bound(usize::MAX, pair[1])));
-        assert!(ConcurrencyLimit::new(usize::MAX).reader().is_some());
+        assert!(ConcurrencyLimit::new(usize::MAX).reader("client").is_some());
     }
 
     #[test]
@@ -161,10 +174,10 @@ mod tests {
     fn readers_have_places_of_their_own() {
         let slots = ConcurrencyLimit::new(1);
         let _served = slots.of(Priority::Blocks, 1);
-        let readers: Vec<Slot<'_>> = std::iter::from_fn(|| slots.reader()).collect();
+        let readers: Vec<Share> = std::iter::from_fn(|| slots.reader("client")).collect();
         assert_eq!(readers.len(), READERS_PER_SLOT);
         drop(readers);
-        assert!(slots.reader().is_some());
+        assert!(slots.reader("client").is_some());
     }
 
     #[test]

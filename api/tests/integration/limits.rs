@@ -261,6 +261,10 @@ async fn slow_bodies_hold_a_place_for_a_while_and_are_told_so() {
         assert_eq!(answer.status, 200, "{}", answer.body);
         assert!(Instant::now() < deadline, "slow bodies took no places");
     }
+
+    let answer = post(&path, block(EPOCH * 32, 1).to_string()).by("admin").through(&router).await;
+    assert_eq!(answer.status, 200, "another client's block: {}", answer.body);
+
     for answer in slow {
         let answer = answer.await.unwrap();
         assert_eq!(answer.status, 408, "{}", answer.body);
@@ -306,4 +310,14 @@ async fn what_matters_most_finds_a_place_on_a_saturated_node() {
         slot += 1;
     }
     votes.end().await;
+
+    // Ten times as many blocks as the node serves at once.
+    let router = limited(&node, Limits { sign_requests_max: 16, ..Limits::default() });
+    let blocks = Crowd::new(&router, &theirs, 160, |_| block(EPOCH * 32, 1));
+    for slot in slot..slot + 5 {
+        blocks.until_shed().await;
+        let answer = post(&ours, block(slot, 1).to_string()).by("admin").through(&router).await;
+        assert_eq!(answer.status, 200, "another client's block: {}", answer.body);
+    }
+    blocks.end().await;
 }

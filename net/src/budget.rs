@@ -1,0 +1,77 @@
+//! A limit that callers share, and that no single one can use up.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// No caller may hold more than is free. So one gets half of the capacity, the next half of the rest, and so on.
+#[derive(Debug, Clone)]
+pub struct Budget(Arc<Mutex<Holdings>>);
+
+#[derive(Debug)]
+struct Holdings {
+    free: usize,
+    by_caller: HashMap<Arc<str>, usize>,
+}
+
+/// A part of a budget, which is given back when it is dropped.
+#[derive(Debug)]
+#[must_use = "the share is given back at once"]
+pub struct Share {
+    budget: Budget,
+    caller: Arc<str>,
+    amount: usize,
+}
+
+impl Budget {
+    /// An unused budget.
+    pub fn new(capacity: usize) -> Self {
+        Self(Arc::new(Mutex::new(Holdings { free: capacity, by_caller: HashMap::new() })))
+    }
+
+    /// Returns `None` if the caller may not have so much more.
+    pub fn take(&self, caller: &str, amount: usize) -> Option<Share> {
+        let mut holdings = self.lock();
+        let held = holdings.by_caller.get(caller).unwrap_or(&0).checked_add(amount)?;
+        if held > holdings.free {
+            return None;
+        }
+
+        let caller = Arc::<str>::from(caller);
+        holdings.free -= amount;
+        holdings.by_caller.insert(Arc::clone(&caller), held);
+        Some(Share { budget: self.clone(), caller, amount })
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Holdings> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Share {
+    fn drop(&mut self) {
+        let mut holdings = self.budget.lock();
+        holdings.free += self.amount;
+        match holdings.by_caller.get_mut(&self.caller) {
+            Some(held) if *held > self.amount => *held -= self.amount,
+            Some(_) | None => drop(holdings.by_caller.remove(&self.caller)),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_greedy_caller_leaves_half_to_the_next() {
+        let budget = Budget::new(64);
+        let take_all = |caller| std::iter::from_fn(|| budget.take(caller, 1)).collect::<Vec<_>>();
+
+        let shares = ["first", "second", "third"].map(take_all);
+        assert_eq!(shares.each_ref().map(Vec::len), [32, 16, 8]);
+
+        drop(shares);
+        assert!(budget.lock().by_caller.is_empty());
+        assert_eq!(take_all("third").len(), 32);
+    }
+}
