@@ -61,17 +61,21 @@ impl ConnectionPool {
 
 impl Slots {
     /// The longest idle connection of the client that holds most, which may be the newcomer. Another client gives one up
-    /// only if it still holds at least as many as the newcomer afterwards.
+    /// only if it still holds at least as many as the newcomer afterwards. One that holds most of all slots
+    /// gives up a busy one too, or its slow requests would keep everybody out.
     fn victim_for(&self, newcomer: &Owner) -> Option<u64> {
         let mut held = HashMap::new();
         for (owner, ..) in self.slots.values() {
             *held.entry(owner).or_insert(0_usize) += 1;
         }
         let own = held.get(newcomer).copied().unwrap_or(0);
-        let idle = self.slots.iter().filter(|(_, (_, activity, _))| activity.is_idle());
-        let candidates = idle.filter(|(_, (owner, ..))| owner == newcomer || held[owner] > own + 1);
+        let is_hoarding = |owner: &Owner| owner != newcomer && held[owner] * 2 > self.slots.len();
+        let spare = self.slots.iter().filter(|(_, (owner, activity, _))| activity.is_idle() || is_hoarding(owner));
+        let candidates = spare.filter(|(_, (owner, ..))| owner == newcomer || held[owner] > own + 1);
         candidates
-            .max_by_key(|(id, (owner, activity, _))| (held[owner], activity.quiet(), u64::MAX - **id))
+            .max_by_key(|(id, (owner, activity, _))| {
+                (held[owner], activity.is_idle(), activity.quiet(), u64::MAX - **id)
+            })
             .map(|(id, _)| *id)
     }
 }
@@ -95,6 +99,18 @@ mod tests {
 
     fn peer(last: u8) -> Peer {
         Peer { addr: ([127, 0, 0, last], 1).into(), certificate: None }
+    }
+
+    #[test]
+    fn slow_requests_on_every_connection_keep_no_other_client_out() {
+        let pool = ConnectionPool::new(4);
+        let busy: Vec<ConnectionSlot> = (0..4).map(|_| pool.enter(&peer(1)).unwrap()).collect();
+        for slot in &busy {
+            slot.activity.request_began();
+        }
+
+        assert!(pool.enter(&peer(1)).is_none());
+        assert!(pool.enter(&peer(2)).is_some());
     }
 
     #[test]

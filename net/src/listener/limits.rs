@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use rustix::process::{Resource, getrlimit};
+
 /// A handshake is not evicted for this long, two round trips between continents; after that it yields to a waiting one.
 pub const HANDSHAKE_GRACE: Duration = Duration::from_millis(500);
 
@@ -76,7 +78,43 @@ impl Default for ListenerLimits {
     }
 }
 
+/// Descriptors that callers must leave to the log, snapshots, the archive and outgoing connections.
+const RESERVED_DESCRIPTORS: usize = 256;
+
+/// No limit is lowered below this: the nodes of a cluster must still reach each other.
+const POOL_MIN: usize = 16;
+
 impl ListenerLimits {
+    /// Lowers the limits of a process's listeners until they fit its limit on open files. A node that cannot open a file
+    /// has to stop.
+    pub fn fit_open_files(listeners: &mut [&mut Self]) {
+        let open_files = getrlimit(Resource::Nofile).current.and_then(|limit| usize::try_from(limit).ok());
+        let open_files = open_files.unwrap_or(usize::MAX);
+
+        if !Self::fit(listeners, open_files.saturating_sub(RESERVED_DESCRIPTORS)) {
+            tracing::warn!(
+                open_files,
+                "fewer connections are accepted than configured: raise the limit on open files (LimitNOFILE, ulimit -n)"
+            );
+        }
+    }
+
+    /// Returns whether established connections keep their limits. They have priority over pending ones.
+    fn fit(listeners: &mut [&mut Self], descriptors: usize) -> bool {
+        let wanted: usize = listeners.iter().map(|limits| limits.connections_max).sum();
+        let granted = wanted.min(descriptors / 4 * 3);
+        let wanted_pending: usize = listeners.iter().map(|limits| limits.waiting_max + limits.handshakes_max).sum();
+        let granted_pending = wanted_pending.min(descriptors - granted);
+
+        let scale = |pool: usize, granted: usize, wanted: usize| (pool * granted / wanted).max(POOL_MIN.min(pool));
+        for limits in listeners {
+            limits.connections_max = scale(limits.connections_max, granted, wanted);
+            limits.waiting_max = scale(limits.waiting_max, granted_pending, wanted_pending);
+            limits.handshakes_max = scale(limits.handshakes_max, granted_pending, wanted_pending);
+        }
+        granted == wanted
+    }
+
     /// Limits between nodes: few connections, many concurrent requests on each, bodies of 1 MiB.
     pub fn peer() -> Self {
         Self {
@@ -89,6 +127,25 @@ impl ListenerLimits {
             http2_connection_window: 16 << 20,
             http2_ping_interval: Duration::from_secs(5),
             ..Self::default()
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn callers_get_only_the_descriptors_that_are_there() {
+        for (descriptors, keeps_connections) in [(768, false), (2_000, true), (usize::MAX, true)] {
+            let mut listeners = [ListenerLimits::default(), ListenerLimits::peer()];
+            assert_eq!(ListenerLimits::fit(&mut listeners.each_mut(), descriptors), keeps_connections);
+
+            let total: usize = listeners
+                .iter()
+                .map(|limits| limits.connections_max + limits.waiting_max + limits.handshakes_max)
+                .sum();
+            assert!(total.abs_diff(descriptors.min(2_912)) <= POOL_MIN, "{total} of {descriptors}");
         }
     }
 }

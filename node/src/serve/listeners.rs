@@ -75,21 +75,19 @@ pub(super) async fn open_listeners(
     readiness: &Readiness,
     on_fatal: &OnFatal,
 ) -> Result<Listeners> {
-    let mut binder = Binder { parts, counters: Vec::new() };
-    let api_limits = ListenerLimits { idle_timeout: config.api.idle_timeout, ..limited_to(config.api.connections_max) };
-    let api = binder.bind(&config.api.listener, api_limits).await?;
-    let peer = binder.bind(&config.peer.listener, ListenerLimits::peer()).await?;
     let keymanager = config.keymanager.as_ref().and_then(|keymanager| keymanager.listener.as_ref());
-    let keymanager = binder.bind_optional(keymanager, OPERATOR_CONNECTIONS_MAX).await?;
-    let admin = binder.bind_optional(config.admin.as_ref(), OPERATOR_CONNECTIONS_MAX).await?;
-    let token_listener = binder.bind_optional(config.token_listener.as_ref(), config.api.connections_max).await?;
+    let mut binder = Binder { parts, limits: limits(config), counters: Vec::new() };
+    let api = binder.bind(&config.api.listener).await?;
+    let peer = binder.bind(&config.peer.listener).await?;
+    let keymanager = binder.bind_optional(keymanager).await?;
+    let admin = binder.bind_optional(config.admin.as_ref()).await?;
+    let token_listener = binder.bind_optional(config.token_listener.as_ref()).await?;
 
     let key_loader = parts.key_loader.clone();
     let ready = readiness.for_api(move || key_loader.not_ready());
     let mut metrics = None;
     if let Some(settings) = &config.metrics {
-        let socket =
-            binder.socket(ListenerName::Metrics, settings.listen, None, limited_to(METRICS_CONNECTIONS_MAX)).await?;
+        let socket = binder.socket(ListenerName::Metrics, settings.listen, None).await?;
         let scrape = telemetry::before_scrape(app.clone(), ready.clone(), parts.node_audit.clone(), binder.counters);
         let app = app.clone();
         let ready = ready.clone();
@@ -123,13 +121,30 @@ pub(super) async fn open_listeners(
     Ok(Listeners { clients, peer, metrics })
 }
 
-fn limited_to(connections_max: usize) -> ListenerLimits {
-    ListenerLimits { connections_max, ..ListenerLimits::default() }
+/// The limits of each configured listener.
+fn limits(config: &Config) -> Vec<(ListenerName, ListenerLimits)> {
+    let limited_to = |connections_max| ListenerLimits { connections_max, ..ListenerLimits::default() };
+    let wanted = |name| match name {
+        ListenerName::Api => {
+            ListenerLimits { idle_timeout: config.api.idle_timeout, ..limited_to(config.api.connections_max) }
+        }
+        ListenerName::Token => limited_to(config.api.connections_max),
+        ListenerName::Peer => ListenerLimits::peer(),
+        ListenerName::KeyManager | ListenerName::Admin => limited_to(OPERATOR_CONNECTIONS_MAX),
+        ListenerName::Metrics => limited_to(METRICS_CONNECTIONS_MAX),
+    };
+
+    let metrics = config.metrics.as_ref().map(|_| ListenerName::Metrics);
+    let names = config.listeners().into_iter().map(|listener| listener.section).chain(metrics);
+    let mut all: Vec<_> = names.map(|name| (name, wanted(name))).collect();
+    ListenerLimits::fit_open_files(&mut all.iter_mut().map(|(_, limits)| limits).collect::<Vec<_>>());
+    all
 }
 
 /// Binds listeners, and collects their counters for the metrics.
 struct Binder<'a> {
     parts: &'a Parts,
+    limits: Vec<(ListenerName, ListenerLimits)>,
     counters: Vec<(&'static str, Arc<ListenerCounters>)>,
 }
 
@@ -137,17 +152,16 @@ impl Binder<'_> {
     async fn bind_optional<'c>(
         &mut self,
         listener: Option<&'c Listener>,
-        connections_max: usize,
     ) -> Result<Option<(HttpListener, &'c Listener)>> {
         let Some(listener) = listener else { return Ok(None) };
-        Ok(Some((self.bind(listener, limited_to(connections_max)).await?, listener)))
+        Ok(Some((self.bind(listener).await?, listener)))
     }
 
-    async fn bind(&mut self, listener: &Listener, limits: ListenerLimits) -> Result<HttpListener> {
+    async fn bind(&mut self, listener: &Listener) -> Result<HttpListener> {
         let name = listener.section;
         let loaded = self.parts.listener_tls.iter().find(|(section, _)| *section == name);
         let (_, tls) = loaded.with_context(|| format!("the TLS files of the {name} listener were not loaded"))?;
-        let socket = self.socket(name, listener.listen, Some(tls.clone()), limits).await?;
+        let socket = self.socket(name, listener.listen, Some(tls.clone())).await?;
         Ok(socket.with_balancers(listener.balancers.clone()))
     }
 
@@ -156,10 +170,12 @@ impl Binder<'_> {
         name: ListenerName,
         addr: SocketAddr,
         tls: Option<Arc<ReloadableTls>>,
-        limits: ListenerLimits,
     ) -> Result<HttpListener> {
         let rules =
             self.parts.address_rules.of(name).with_context(|| format!("the {name} listener has no address rules"))?;
+        let limits = self.limits.iter().find(|(section, _)| *section == name).cloned();
+        let (_, limits) = limits.with_context(|| format!("the {name} listener has no limits"))?;
+
         let socket = HttpListener::bind(ListenerOptions { name: name.to_string(), addr, tls, limits }).await?;
         self.counters.push((name.as_str(), socket.counters()));
         Ok(socket.with_addresses(rules).on_refusal(refusals::to_audit(self.parts.audit.clone(), name.as_str())))
