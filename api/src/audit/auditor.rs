@@ -72,13 +72,13 @@ impl Auditor {
 
     /// Records an event that a caller can cause at will: always counted, but written only within a rate limit.
     pub fn record_rate_limited(&self, limit: AuditRateLimit, event: &Event<'_>) {
-        if self.may_write(limit) { self.record(event) } else { count(event) }
+        if self.may_write(limit, event.actor) { self.record(event) } else { count(event) }
     }
 
     /// [`Self::record_rate_limited`] without a line in the log, for events that have one already.
     pub(crate) fn record_unlogged_rate_limited(&self, limit: AuditRateLimit, event: &Event<'_>) {
         count(event);
-        if self.may_write(limit) {
+        if self.may_write(limit, event.actor) {
             self.0.sink.note(line::entry(event));
         }
     }
@@ -117,8 +117,8 @@ impl Auditor {
         one_in > 0 && self.0.duties.fetch_add(1, Ordering::Relaxed).is_multiple_of(one_in)
     }
 
-    fn may_write(&self, limit: AuditRateLimit) -> bool {
-        self.0.budgets.take(limit, Instant::now(), || {
+    fn may_write(&self, limit: AuditRateLimit, actor: &Actor) -> bool {
+        self.0.budgets.take(limit, &actor.identity, Instant::now(), || {
             // Outside a runtime, the count is kept for a later report.
             let runtime = tokio::runtime::Handle::try_current();
             runtime.map(|runtime| runtime.spawn(self.clone().report_left_out(limit))).is_ok()

@@ -1,10 +1,10 @@
 //! Rate limits for audit records that callers can cause at will.
 //!
 //! The audit often shares a disk with the Raft log, and unbounded writes would fill it and stop the node. That holds for
-//! strangers as for a client whose certificate was stolen. Each kind has its own limit, so that a flood of one does not
-//! hide another; records beyond it are counted and reported in one.
+//! strangers as for a client whose certificate was stolen. Each kind and caller has its own limit, so that a flood of one
+//! does not hide another; records beyond it are counted and reported in one.
 
-use crate::limits::bucket::{Bucket, RateLimit};
+use crate::limits::bucket::{Bucket, Buckets, RateLimit};
 use std::collections::BTreeMap;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
@@ -15,6 +15,9 @@ const STRANGERS: RateLimit = RateLimit { burst: 100, per_second: 1 };
 /// Shows an epoch's registrations of ten thousand validators, and every conflict of a validator that runs twice. A
 /// lasting flood writes some 250 MB a day.
 const CLIENTS: RateLimit = RateLimit { burst: 10_000, per_second: 5 };
+
+/// All callers together may write so many times what one may.
+const CALLERS_AT_FULL_RATE: u32 = 4;
 
 /// The kinds of records that are rate-limited.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -71,7 +74,8 @@ impl AuditRateLimit {
 pub(super) struct Budgets(Mutex<BTreeMap<AuditRateLimit, Budget>>);
 
 struct Budget {
-    bucket: Bucket,
+    by_caller: Buckets,
+    total: Bucket,
     left_out: u64,
     is_report_due: bool,
 }
@@ -79,11 +83,26 @@ struct Budget {
 impl Budgets {
     /// Returns whether a record may be written, and counts it if not. Unless a report is due already, it then calls
     /// `schedule_report`, which returns whether it succeeded.
-    pub(super) fn take(&self, kind: AuditRateLimit, now: Instant, schedule_report: impl FnOnce() -> bool) -> bool {
+    pub(super) fn take(
+        &self,
+        kind: AuditRateLimit,
+        caller: &str,
+        now: Instant,
+        schedule_report: impl FnOnce() -> bool,
+    ) -> bool {
+        let RateLimit { burst, per_second } = kind.rate();
+        let total_rate =
+            RateLimit { burst: burst * CALLERS_AT_FULL_RATE, per_second: per_second * CALLERS_AT_FULL_RATE };
+
         let mut budgets = self.lock();
-        let full = || Budget { bucket: Bucket::full(kind.rate(), now), left_out: 0, is_report_due: false };
+        let full = || Budget {
+            by_caller: Buckets::new(kind.rate()),
+            total: Bucket::full(total_rate, now),
+            left_out: 0,
+            is_report_due: false,
+        };
         let budget = budgets.entry(kind).or_insert_with(full);
-        if budget.bucket.take(kind.rate(), now).is_ok() {
+        if budget.by_caller.take(caller, now).is_ok() && budget.total.take(total_rate, now).is_ok() {
             return true;
         }
         budget.left_out += 1;
@@ -110,11 +129,20 @@ mod tests {
     use std::time::Duration;
 
     #[test]
+    fn one_flood_hides_no_other_caller_and_many_are_bounded() {
+        let now = Instant::now();
+        let budgets = Budgets::default();
+        let written = |caller| (0..1000).filter(|_| budgets.take(AuditRateLimit::Denied, caller, now, || true)).count();
+        assert_eq!(["a", "a", "b", "c", "d", "e"].map(written), [100, 0, 100, 100, 100, 0]);
+    }
+
+    #[test]
     fn a_burst_and_then_one_in_each_period() {
         let start = Instant::now();
         let budgets = Budgets::default();
         let every = Duration::from_secs(1);
-        let written = |after| (0..1000).filter(|_| budgets.take(AuditRateLimit::Hosts, start + after, || true)).count();
+        let written =
+            |after| (0..1000).filter(|_| budgets.take(AuditRateLimit::Hosts, "one", start + after, || true)).count();
         assert_eq!(written(Duration::ZERO), STRANGERS.burst as usize);
         assert_eq!(written(every / 2), 0);
         assert_eq!(written(every * 3 / 2), 1);
