@@ -57,12 +57,16 @@ impl<'a> KeyAccess<'a> {
         }
     }
 
-    fn every_key_or(&self, advice: &str) -> Result<(), ApiError> {
+    pub(crate) fn reaches_every_key(&self) -> bool {
         // Deleted keys count, since the cluster keeps their history.
         let cluster = &self.authorizer.shared.app.cluster;
         let keys: Vec<PublicKey> = cluster.read(|state| state.validators().map(|(key, _)| *key).collect());
         let count = keys.len();
-        if self.among(keys).len() == count {
+        self.among(keys).len() == count
+    }
+
+    fn every_key_or(&self, advice: &str) -> Result<(), ApiError> {
+        if self.reaches_every_key() {
             return Ok(());
         }
         let why = format!("the policy grants {} for some keys only, and this is about every one", self.operation);

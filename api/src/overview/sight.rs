@@ -5,6 +5,7 @@ use crate::admission::key_access::KeyAccess;
 use crate::wire::Refusal;
 use consigner_rules::PublicKey;
 use consigner_rules::policy::{AdminVerb, Operation};
+use std::sync::OnceLock;
 
 const NOT_GRANTED: &str = "Some names are left out: keys need admin.keys-list, clients admin.policy-read, and full \
                            reasons admin.history-export as well.";
@@ -15,11 +16,12 @@ pub(super) struct Sight<'a> {
     admin: &'a Admin,
     /// Those routes pass a barrier first; an overview cannot wait for one.
     is_current: bool,
+    sees_every_key: OnceLock<bool>,
 }
 
 impl<'a> Sight<'a> {
     pub(super) fn of(admin: &'a Admin) -> Self {
-        Self { admin, is_current: admin.app.cluster.is_in_contact() }
+        Self { admin, is_current: admin.app.cluster.is_in_contact(), sees_every_key: OnceLock::new() }
     }
 
     /// Why something is left out.
@@ -37,17 +39,24 @@ impl<'a> Sight<'a> {
         self.may(AdminVerb::PolicyRead, None)
     }
 
-    /// A reason may quote the key, the client and the slashing record.
+    /// A reason may quote the key, the client and the slashing record. That of a malformed batch may quote any key.
     pub(super) fn redacted(&self, refusal: &Refusal) -> Refusal {
         let reaches = |verb| self.may(verb, refusal.pubkey.as_ref());
         let sees_key = reaches(AdminVerb::KeysList);
         let sees_client = sees_key && self.sees_clients();
+        let sees_reason =
+            sees_client && reaches(AdminVerb::HistoryExport) && (refusal.pubkey.is_some() || self.sees_every_key());
         Refusal {
             pubkey: refusal.pubkey.filter(|_| sees_key),
             client: refusal.client.clone().filter(|_| sees_client),
-            reason: refusal.reason.clone().filter(|_| sees_client && reaches(AdminVerb::HistoryExport)),
+            reason: refusal.reason.clone().filter(|_| sees_reason),
             ..refusal.clone()
         }
+    }
+
+    fn sees_every_key(&self) -> bool {
+        let access = KeyAccess::new(self.admin.authorizer(), Operation::Admin(AdminVerb::KeysList));
+        *self.sees_every_key.get_or_init(|| access.reaches_every_key())
     }
 
     fn may(&self, verb: AdminVerb, key: Option<&PublicKey>) -> bool {
