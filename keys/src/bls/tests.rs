@@ -41,7 +41,7 @@ fn assert_tables_sign_as_blst(secrets: &[SecretKey]) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow computation"]
 fn tables_sign_as_blst_with_ten_thousand_random_keys() {
     assert_tables_sign_as_blst(&(0..10_000).map(interop_secret).collect::<Vec<_>>());
 }

@@ -113,7 +113,7 @@ fn play(network: Network) -> Option<u64> {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow computation"]
 fn whoever_reaches_a_quorum_directly_or_through_one_member_can_call_a_leader() {
     // Many networks come down to the same calls.
     let mut played = BTreeMap::new();
@@ -139,7 +139,7 @@ fn whoever_reaches_a_quorum_directly_or_through_one_member_can_call_a_leader() {
 
 /// Worse than TCP has it for long: a request arrives, and its answer never does.
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow computation"]
 fn messages_that_pass_one_way_only_change_nothing() {
     let stride = if std::env::var_os("CONSIGNER_ALL_NETWORKS").is_some() { 1 } else { STRIDE };
     for network in networks(3).into_iter().chain(networks(5).into_iter().step_by(stride)) {

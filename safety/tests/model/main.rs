@@ -221,7 +221,7 @@ fn several_faults_neither_sign_twice_nor_silence_the_key() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow computation"]
 fn every_limit_is_needed() {
     let signing = &[Command::Sign];
     let resuming = Scenario { commands: &[Command::Sign, Command::Resume], ..RESTORED_DISKS };
@@ -241,7 +241,7 @@ fn every_limit_is_needed() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow computation"]
 fn each_old_rule_signs_twice() {
     let without_gap_rule = Scenario { old: &[OldRule::NoGapRule], ..RESTORED_DISKS };
     without_gap_rule.signs_twice();

@@ -53,7 +53,7 @@ fn every_simulated_day_is_safe_and_live() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow computation"]
 fn ten_thousand_simulated_days_are_safe_and_live() {
     play_all(1..=10_000);
 }

@@ -197,7 +197,7 @@ fn run(seed: u64) {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "slow computation"]
 fn nothing_acknowledged_is_lost_and_nothing_wrong_appears() {
     if let Some(seed) = std::env::var("CONSIGNER_STORAGE_SEED").ok().and_then(|seed| seed.parse().ok()) {
         return run(seed);
