@@ -24,6 +24,8 @@ pub struct NodeConfig {
     pub keys: String,
     /// Addresses of the load balancers in front of its API.
     pub balancers: Vec<String>,
+    /// `api.sign-requests-max`, unless it is the default.
+    pub sign_requests_max: Option<usize>,
     /// Interop validators that it imports if the cluster lacks them.
     pub validators: u64,
     /// File with the token by which it may join a running cluster.
@@ -49,6 +51,7 @@ impl NodeConfig {
             sealer: "{local: {key-file: ../sealing.key}}".to_owned(),
             keys: String::new(),
             balancers: Vec::new(),
+            sign_requests_max: None,
             validators: 0,
             join_token_file: None,
             more: String::new(),
@@ -136,6 +139,7 @@ impl NodeConfig {
         let peer_listen = self.peer_listen.unwrap_or(port + 1);
         let metrics = port + 2;
         let url = self.api_url();
+        let limit = self.sign_requests_max.map_or_else(String::new, |max| format!("\n  sign-requests-max: {max}"));
         format!(
             r#"node: {{id: {node}, name: node{node}, data-dir: data, pid-file: pid}}
 cluster: {{id: "{cluster_id}"{token}}}
@@ -146,7 +150,7 @@ api:
   tls: {{cert: ../node{node}/api.pem, key: ../node{node}/api-key.pem, client-ca: ../certs/clients-ca.pem}}
   clients: [dev-client]
   admins: [dev-admin]
-  balancers: {balancers:?}
+  balancers: {balancers:?}{limit}
 peer:
   listen: 127.0.0.1:{peer_listen}
   advertise: {peer}

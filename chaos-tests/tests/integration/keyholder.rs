@@ -61,7 +61,7 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
                     killed.push(id);
                 } else {
                     until("the keyholder to count as down", async || {
-                        metric(&harness, id, "consigner_keyholder_up").await == 0
+                        harness.metric(id, "consigner_keyholder_up").await == 0
                     })
                     .await;
                     until("another leader", async || harness.leader(&MEMBERS).await != id).await;
@@ -78,8 +78,8 @@ async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_
 
     for id in MEMBERS {
         let connections = 1 + killed.iter().filter(|node| **node == id).count() as u64;
-        assert_eq!(metric(&harness, id, "consigner_keyholder_connections_total").await, connections, "node {id}");
-        assert_eq!(metric(&harness, id, SLASHABLE).await, 0, "a false alarm on node {id}");
+        assert_eq!(harness.metric(id, "consigner_keyholder_connections_total").await, connections, "node {id}");
+        assert_eq!(harness.metric(id, SLASHABLE).await, 0, "a false alarm on node {id}");
     }
     let evidence = judged(harness, &MEMBERS).await;
     let is_excused = |one: &Exchange| {
@@ -140,7 +140,7 @@ async fn a_node_and_its_keyholder_on_a_socket_restart_apart_and_what_was_deleted
     assert_eq!(sign(&harness, deleted, vote(&harness, 2), 1).await, 200);
 
     process.kill().await.unwrap();
-    until("the gauge", async || metric(&harness, 1, "consigner_keyholder_up").await == 0).await;
+    until("the gauge", async || harness.metric(1, "consigner_keyholder_up").await == 0).await;
     let (status, why) = look(&harness, 1, "/ready").await;
     assert!(status == 503 && why.contains("keyholder"), "{status} {why}");
     assert_eq!(sign(&harness, key(0), vote(&harness, 3), 1).await, 503);
@@ -152,7 +152,7 @@ async fn a_node_and_its_keyholder_on_a_socket_restart_apart_and_what_was_deleted
     for content in [vote(&harness, 2), vote(&harness, 3), Content::Unslashable { kind: SigningType::RandaoReveal }] {
         assert_eq!(sign(&harness, deleted, content, 1).await, 404, "{content}");
     }
-    until("the gauge", async || metric(&harness, 1, "consigner_keyholder_up").await == 1).await;
+    until("the gauge", async || harness.metric(1, "consigner_keyholder_up").await == 1).await;
     judged(harness, &[1]).await;
 }
 
@@ -201,7 +201,7 @@ async fn a_keyholder_refuses_the_rivals_that_a_cluster_without_its_history_agree
         }
         forget(&mut harness, &config).await;
         assert_eq!(statuses(&harness, &rivals, 2).await, [412, 412]);
-        assert_eq!(metric(&harness, 1, SLASHABLE).await, 2);
+        assert_eq!(harness.metric(1, SLASHABLE).await, 2);
         until("the audit", async || is_on_the_audit(&harness)).await;
     }
     assert_eq!(statuses(&harness, &[vote(&harness, 2), block(&harness, 2)], 2).await, [200, 200]);
@@ -233,7 +233,7 @@ async fn rivals(harness: Harness) {
     let messages = [vote(&harness, 1), block(&harness, 1)];
     assert_eq!(statuses(&harness, &messages, 1).await, [200, 200]);
     let answers = statuses(&harness, &messages, 2).await;
-    println!("rivals: {answers:?}, {} refused by a keyholder", metric(&harness, 1, SLASHABLE).await);
+    println!("rivals: {answers:?}, {} refused by a keyholder", harness.metric(1, SLASHABLE).await);
     judged(harness, &[1]).await;
     assert_eq!(answers, [412, 412]);
 }
@@ -308,13 +308,6 @@ async fn all_sign(harness: &Harness) {
 async fn look(harness: &Harness, id: u64, path: &str) -> (u16, String) {
     let answer = harness.recorder.look(&harness.node_config(id).api_url(), path).await.unwrap();
     (answer.status.as_u16(), String::from_utf8_lossy(&answer.body).into_owned())
-}
-
-/// The value of a series; 0 if there is none.
-async fn metric(harness: &Harness, id: u64, series: &str) -> u64 {
-    let answer = harness.recorder.look(&harness.node_config(id).metrics_url(), "").await.unwrap();
-    let text = String::from_utf8_lossy(&answer.body);
-    text.lines().find_map(|line| line.strip_prefix(series)).map_or(0, |value| value.trim().parse().unwrap())
 }
 
 fn so_far(harness: &Harness) -> Evidence {

@@ -16,6 +16,7 @@ mod load_balancer;
 mod membership;
 mod operator;
 mod outside_clients;
+mod overload;
 mod partition;
 mod pause_leader;
 mod perimeter;

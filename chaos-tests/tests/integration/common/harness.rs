@@ -222,6 +222,13 @@ impl Harness {
         first_epoch(&self.chain) + self.recorder.history().exchanges().len() as u64
     }
 
+    /// The value of a series; 0 if there is none.
+    pub async fn metric(&self, id: u64, series: &str) -> u64 {
+        let response = self.recorder.look(&self.node_config(id).metrics_url(), "").await.unwrap();
+        let text = String::from_utf8_lossy(&response.body);
+        text.lines().find_map(|line| line.strip_prefix(series)).map_or(0, |value| value.trim().parse().unwrap())
+    }
+
     /// Asks one node to sign for the last attacked validator, and returns the status.
     pub async fn asked(&self, node: u64, content: Content, root: u64) -> Option<u16> {
         let message = Arc::new(self.chain.message(key(ATTACKED - 1), content, root).unwrap());
