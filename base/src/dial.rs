@@ -37,6 +37,8 @@ pub async fn resolve(host_port: &str) -> io::Result<Vec<SocketAddr>> {
 }
 
 /// Waits for the first lookup of a name. Call this before a deadline starts: afterwards [`tcp`] needs no name server.
+///
+/// The error is of the kind `NotFound` only if the name is known not to exist.
 pub async fn prepare(host_port: &str) -> io::Result<()> {
     if host_port.parse::<SocketAddr>().is_err() && Name::of(host_port).lock().addresses.is_empty() {
         resolve(host_port).await?;
@@ -131,7 +133,7 @@ impl Name {
 
         if self.lock().addresses.is_empty() {
             let result = timeout(LOOKUP_TIMEOUT, done).await.unwrap_or_else(|_| Err("no name server answers".into()));
-            result.map_err(|why| io::Error::other(format!("the name does not resolve: {why}")))?;
+            result.map_err(|why| lookup_error(&why))?;
         } else {
             let _slow_or_failed = timeout_at(started + LOOKUP_HEAD_START, done).await;
         }
@@ -168,6 +170,14 @@ impl Name {
     fn lock(&self) -> MutexGuard<'_, State> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// The standard library passes on only the resolver's text. These are the texts of glibc, musl and macOS.
+fn lookup_error(why: &str) -> io::Error {
+    let is_definite =
+        ["not known", "No address", "does not resolve", "no usable address"].iter().any(|text| why.contains(text));
+    let kind = if is_definite { io::ErrorKind::NotFound } else { io::ErrorKind::Other };
+    io::Error::new(kind, format!("the name does not resolve: {why}"))
 }
 
 /// Starts the next attempt whenever one fails or is slow, and returns the first that succeeds.

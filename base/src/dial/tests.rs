@@ -80,3 +80,9 @@ async fn a_failed_lookup_is_reported_as_such() {
     let error = connect(&name).await.unwrap_err().to_string();
     assert!(error.starts_with("the name does not resolve"), "{error}");
 }
+
+#[test]
+fn an_outage_of_dns_does_not_prove_that_a_name_is_gone() {
+    assert_eq!(lookup_error("Name or service not known").kind(), io::ErrorKind::NotFound);
+    assert_eq!(lookup_error("Temporary failure in name resolution").kind(), io::ErrorKind::Other);
+}

@@ -30,6 +30,8 @@ enum Found {
     /// That member, or another node of its cluster.
     OldCluster(String),
     Unclear(String),
+    /// No name server says whether its name still exists.
+    Unresolved(String),
 }
 
 /// Probes the addresses of all old members at once. `new` is the restored cluster, whose nodes may have taken over the
@@ -47,6 +49,10 @@ pub async fn ask_old_members(
             Found::Nobody => {}
             Found::OldCluster(who) => old.push(who),
             Found::Unclear(who) => unclear.push(who),
+            Found::Unresolved(who) => bail!(
+                "cannot check that the old cluster has stopped: {who}. Repair DNS, or put that name with its last \
+                 address into /etc/hosts; then repeat"
+            ),
         }
     }
     if !old.is_empty() {
@@ -77,10 +83,13 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Fou
     ];
     let body = Bytes::from(codec::encode(&()));
 
-    // A slow name server must not make a running node look absent.
-    if dial::prepare(peer_addr).await.is_err() {
-        return Found::Nobody;
+    // The old nodes remember each other's addresses, so they keep signing while DNS is slow or down.
+    match dial::prepare(peer_addr).await {
+        Ok(()) => {}
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Found::Nobody,
+        Err(error) => return Found::Unresolved(format!("{who}: {error}")),
     }
+
     match channel.call(wire::WHO, &headers, body, DEADLINE, wire::BODY_BYTES_MAX).await {
         // A node of another cluster refuses this one and names its own.
         Ok((_, said)) if String::from_utf8_lossy(&said).contains(&cluster.to_string()) => Found::OldCluster(who),
