@@ -30,6 +30,11 @@ pub fn read_stream(reader: impl Read, bytes_max: u64) -> io::Result<Zeroizing<Ve
     fill(reader, STREAM_BYTES, bytes_max)
 }
 
+/// Reads the start of a regular file: enough to tell what kind of file it is.
+pub fn head(path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
+    read_stream(File::open(path)?.take(STREAM_BYTES), STREAM_BYTES)
+}
+
 /// Grows the buffer manually, because `Vec` reallocation leaves unwiped copies behind.
 fn fill(mut reader: impl Read, expected: u64, bytes_max: u64) -> io::Result<Zeroizing<Vec<u8>>> {
     let mut bytes = Zeroizing::new(Vec::new());

@@ -4,6 +4,7 @@ pub mod backoff;
 pub mod dial;
 pub mod error;
 pub mod file;
+pub mod format;
 pub mod output;
 pub mod pem;
 pub mod text;

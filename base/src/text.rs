@@ -1,5 +1,7 @@
 //! Text as editors save it: UTF-8 with or without a byte-order mark, or UTF-16 as Notepad and PowerShell write it.
 
+use crate::format::BinaryFormat;
+use std::fmt;
 use std::fs::File;
 use std::io;
 use std::path::Path;
@@ -12,10 +14,20 @@ pub type Text = Zeroizing<String>;
 
 /// Invalid text. The bytes are not quoted, since they may be part of a secret.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-#[error("line {line} is not UTF-8 or UTF-16 text: save the file as UTF-8")]
 pub struct NotText {
     /// Line number, from 1.
     pub line: usize,
+    /// What the file is instead, if that is known.
+    pub format: Option<BinaryFormat>,
+}
+
+impl fmt::Display for NotText {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.format {
+            Some(format) => format.fmt(formatter),
+            None => write!(formatter, "line {} is not UTF-8 or UTF-16 text: save the file as UTF-8", self.line),
+        }
+    }
 }
 
 impl From<NotText> for io::Error {
@@ -39,6 +51,18 @@ pub fn read_open(file: &File, bytes_max: u64) -> io::Result<Text> {
 
 /// Decodes UTF-8 or UTF-16, keeping line endings. Other encodings fail, since the code page cannot be detected.
 pub fn decode(bytes: &[u8]) -> Result<Text, NotText> {
+    decode_unicode(bytes).map_err(|error| NotText { format: BinaryFormat::detect(bytes), ..error })
+}
+
+/// The ASCII characters of UTF-8 or UTF-16 text that may be damaged or cut off: enough to search it for field names.
+#[must_use]
+pub fn ascii_of(bytes: &[u8]) -> Text {
+    let mut text = Zeroizing::new(String::with_capacity(bytes.len()));
+    text.extend(bytes.iter().filter(|byte| matches!(byte, 1..=0x7f)).map(|byte| char::from(*byte)));
+    text
+}
+
+fn decode_unicode(bytes: &[u8]) -> Result<Text, NotText> {
     let mut text = match bytes {
         // Without a byte-order mark, detect UTF-16 by the zero bytes in its first characters.
         [0xff, 0xfe, ..] | [1..=0xff, 0, _, 0, ..] => from_utf16(bytes, u16::from_le_bytes)?,
@@ -72,7 +96,7 @@ fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<Text, NotText> {
 }
 
 fn not_text(before: &[u8]) -> NotText {
-    NotText { line: before.split(|byte| *byte == b'\n').count() }
+    NotText { line: before.split(|byte| *byte == b'\n').count(), format: None }
 }
 
 #[cfg(test)]
@@ -98,13 +122,26 @@ mod tests {
     }
 
     #[test]
+    fn archives_and_databases_are_named() {
+        let tar = [&[0; 257][..], b"ustar\0"].concat();
+        for (bytes, start) in [
+            (&b"PK\x03\x04\x14\0"[..], "it is a zip archive: unpack"),
+            (b"\x1f\x8b\x08\0", "it is a gzip archive: unpack"),
+            (&tar, "it is a tar archive: unpack"),
+            (b"SQLite format 3\0", "it is a database (SQLite): export"),
+        ] {
+            assert!(decode(bytes).unwrap_err().to_string().starts_with(start), "{start}");
+        }
+    }
+
+    #[test]
     fn other_bytes_are_refused_with_their_line() {
         let mut cut = utf16("\u{feff}one\ntwo\nthree", u16::to_le_bytes);
         cut.pop();
         let utf32: Vec<u8> = "\u{feff}one".chars().flat_map(|character| u32::from(character).to_le_bytes()).collect();
         let half_a_pair = [0xff, 0xfe, b'\n', 0, 0x3d, 0xd8];
         for (bytes, line) in [(&b"one\nZo\xeb\n"[..], 2), (&cut, 3), (&utf32, 1), (&half_a_pair, 2)] {
-            assert_eq!(decode(bytes), Err(NotText { line }), "{bytes:?}");
+            assert_eq!(decode(bytes), Err(NotText { line, format: None }), "{bytes:?}");
         }
     }
 }

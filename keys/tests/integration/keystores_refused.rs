@@ -28,7 +28,7 @@ fn what_is_no_keystore_says_where() {
         (b"[]", "the keystore is not an object"),
         (b"\"text\"", "the keystore is not an object"),
         (b"\xff\xfe", "the keystore is empty"),
-        (b"{\n\xff", &consigner_base::text::NotText { line: 2 }.to_string()),
+        (b"{\n\xff", &consigner_base::text::NotText { line: 2, format: None }.to_string()),
     ] {
         assert_eq!(refusal(bytes), error, "{bytes:?}");
     }
