@@ -4,6 +4,8 @@
 
 use super::{Records, SignedAttestation, SignedBlock};
 use crate::primitives::{Epoch, PublicKey, Root, Slot};
+use crate::slashing::History;
+use std::cmp::Ordering;
 use std::collections::BTreeMap;
 use std::fmt;
 
@@ -22,7 +24,7 @@ pub struct ValidatorReport {
     /// Suspicious records, at most a few of each kind; empty for an honest and complete file.
     pub warnings: Vec<Warning>,
     /// Whether the records prove that two signers used this key, since one correct signer never signs a slashable pair.
-    /// Records without a root prove nothing.
+    /// Records without a root, or with a root of zeros, prove nothing.
     pub two_signers: bool,
 }
 
@@ -98,13 +100,45 @@ pub(super) fn report(public_key: PublicKey, records: &Records) -> ValidatorRepor
 /// Whether any slot or target has two different roots.
 fn contradict(records: impl Iterator<Item = (u64, Option<Root>)>) -> bool {
     let mut known = BTreeMap::new();
-    let mut rooted = records.filter_map(|(at, root)| Some((at, root?)));
+    let mut rooted = records.filter_map(|(at, root)| Some((at, known_root(root)?)));
     rooted.any(|(at, root)| *known.entry(at).or_insert(root) != root)
 }
 
+/// Some signers export zeros for a root that they do not know.
+fn known_root(root: Option<Root>) -> Option<Root> {
+    root.filter(|root| *root != Root([0; 32]))
+}
+
+impl Records {
+    /// Whether one of these records is slashable together with the newest block or attestation that was signed here.
+    ///
+    /// Ask before merging, which forgets the roots that were contradicted.
+    #[must_use]
+    pub fn contradict(&self, own: &History) -> bool {
+        let is_rival_block = |block: &SignedBlock| {
+            let mark = own.block?;
+            Some(block.slot == mark.max_slot && known_root(block.signing_root)? != mark.signed_root?)
+        };
+        let is_rival_vote = |vote: &SignedAttestation| {
+            let mark = own.attestation?;
+            let newest = mark.newest?;
+            let root = known_root(vote.signing_root)?;
+            Some(match vote.target_epoch.cmp(&mark.max_target) {
+                Ordering::Equal => root != newest.root,
+                Ordering::Greater => vote.source_epoch < newest.source,
+                Ordering::Less => vote.source_epoch > newest.source,
+            })
+        };
+
+        self.blocks.iter().any(|block| is_rival_block(block) == Some(true))
+            || self.attestations.iter().any(|vote| is_rival_vote(vote) == Some(true))
+    }
+}
+
 impl Warning {
-    const fn is_proven_surround(&self) -> bool {
-        matches!(self, Self::Surround { outer, inner } if outer.signing_root.is_some() && inner.signing_root.is_some())
+    fn is_proven_surround(&self) -> bool {
+        let has_root = |vote: &SignedAttestation| known_root(vote.signing_root).is_some();
+        matches!(self, Self::Surround { outer, inner } if has_root(outer) && has_root(inner))
     }
 }
 

@@ -4,10 +4,12 @@
 
 use super::*;
 use crate::command::{ImportedAttestation, ImportedBlock};
+use crate::slashing::{AgreedDuty, History};
 
 const GENESIS: Root = Root([0x99; 32]);
 const A: Root = Root([0xaa; 32]);
 const B: Root = Root([0xbb; 32]);
+const ZEROS: Root = Root([0; 32]);
 const KEY: PublicKey = PublicKey([1; 48]);
 const OTHER: PublicKey = PublicKey([2; 48]);
 
@@ -313,12 +315,41 @@ fn only_different_roots_or_a_surround_prove_a_second_signer() {
         (vec![], vec![vote(1, 2, a), vote(1, 2, b)], true),
         (vec![], vec![vote(1, 9, a), vote(2, 3, b)], true),
         (vec![], vec![vote(1, 9, a), vote(2, 3, None)], false),
+        (vec![block(1, a), block(1, Some(ZEROS))], vec![vote(1, 2, a), vote(1, 2, Some(ZEROS))], false),
+        (vec![], vec![vote(1, 9, Some(ZEROS)), vote(2, 3, b)], false),
     ] {
         let mut interchange = Interchange::new(GENESIS);
         let records = interchange.records_mut(KEY);
         records.blocks = blocks;
         records.attestations = attestations;
         assert_eq!(interchange.report()[0].two_signers, is_proof, "{records:?}", records = interchange.validators());
+    }
+}
+
+#[test]
+fn only_a_slashable_record_with_a_root_contradicts_our_own() {
+    let mut own = History::default();
+    own.judge(&AgreedDuty::Block { slot: 7 }, &A, None).unwrap();
+    own.judge(&AgreedDuty::Attestation { source_epoch: 3, target_epoch: 6 }, &A, None).unwrap();
+
+    for (slot, signing_root, is_rival) in
+        [(7, Some(B), true), (7, Some(A), false), (8, Some(B), false), (7, None, false), (7, Some(ZEROS), false)]
+    {
+        let records = Records { blocks: vec![SignedBlock { slot, signing_root }], ..Records::default() };
+        assert_eq!(records.contradict(&own), is_rival, "{records:?}");
+    }
+    for (theirs, is_rival) in [
+        (vote(3, 6, Some(B)), true),
+        (vote(2, 7, Some(B)), true),
+        (vote(4, 5, Some(B)), true),
+        (vote(3, 6, Some(A)), false),
+        (vote(3, 7, Some(B)), false),
+        (vote(3, 5, Some(B)), false),
+        (vote(2, 7, None), false),
+        (vote(3, 6, Some(ZEROS)), false),
+    ] {
+        let records = Records { attestations: vec![theirs, vote(8, 9, Some(B))], ..Records::default() };
+        assert_eq!(records.contradict(&own), is_rival, "{records:?}");
     }
 }
 
