@@ -14,7 +14,7 @@ impl Interchange {
     ///
     /// Tolerates: JSON numbers instead of decimal strings; unknown fields; hexadecimal without `0x`; a signing root
     /// that is missing, null or of the wrong length (treated as unknown, the safest reading); a record list that is
-    /// `null` or omitted; repeated public keys (merged); a file embedded in a key manager's delete response.
+    /// `null`, `[{}]` or omitted; repeated public keys (merged); a file embedded in a key manager's delete response.
     pub fn parse(text: impl AsRef<[u8]>) -> Result<Self, InterchangeError> {
         let text = text.as_ref();
         if text.len() > FILE_BYTES_MAX {

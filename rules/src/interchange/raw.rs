@@ -57,29 +57,34 @@ pub(super) struct Metadata {
 #[derive(Debug, Default)]
 pub(super) struct Validator {
     pub(super) pubkey: Given<Scalar>,
-    pub(super) signed_blocks: Given<List<Block>>,
-    pub(super) signed_attestations: Given<List<Attestation>>,
+    pub(super) signed_blocks: Given<List<Record>>,
+    pub(super) signed_attestations: Given<List<Record>>,
     /// The key's status in a key manager's delete response.
     pub(super) status: Given<Scalar>,
     /// The name of the first field that EIP-3076 does not have.
     pub(super) unknown: Option<String>,
 }
 
-/// `data[].signed_blocks[]`.
-#[derive(Debug, Default, serde::Deserialize)]
-#[serde(default)]
-pub(super) struct Block {
+/// `data[].signed_blocks[]` and `data[].signed_attestations[]`.
+#[derive(Debug, Default)]
+pub(super) struct Record {
     pub(super) slot: Given<Decimal>,
-    pub(super) signing_root: Given<Scalar>,
-}
-
-/// `data[].signed_attestations[]`.
-#[derive(Debug, Default, serde::Deserialize)]
-#[serde(default)]
-pub(super) struct Attestation {
     pub(super) source_epoch: Given<Decimal>,
     pub(super) target_epoch: Given<Decimal>,
     pub(super) signing_root: Given<Scalar>,
+    /// Unknown fields count too: they may hold the record under other names.
+    has_fields: bool,
+}
+
+#[derive(serde::Deserialize)]
+#[serde(field_identifier, rename_all = "snake_case")]
+enum RecordField {
+    Slot,
+    SourceEpoch,
+    TargetEpoch,
+    SigningRoot,
+    #[serde(other)]
+    Unknown,
 }
 
 /// An array, truncated after its first invalid item. That item rejects the file anyway, and an item in memory is much
@@ -92,6 +97,11 @@ trait Accept<'de>: Sized {
     /// Whether all required fields are present.
     fn is_whole(&self) -> bool {
         true
+    }
+
+    /// Whether a list with only this item means an empty list.
+    fn is_placeholder(&self) -> bool {
+        false
     }
 
     fn number(_number: u64) -> Given<Self> {
@@ -141,6 +151,11 @@ impl<'de, T: Accept<'de>> Accept<'de> for List<T> {
         let mut list = Vec::new();
         while let Some(item) = items.next_element::<Given<T>>()? {
             let is_whole = matches!(&item, Given::Value(value) if value.is_whole());
+            let is_placeholder = list.is_empty() && matches!(&item, Given::Value(value) if value.is_placeholder());
+            if is_placeholder && items.next_element::<IgnoredAny>()?.is_none() {
+                break;
+            }
+
             list.push(item);
             if !is_whole {
                 while items.next_element::<IgnoredAny>()?.is_some() {}
@@ -179,6 +194,33 @@ impl<'de> Accept<'de> for Validator {
     }
 }
 
+impl<'de> Accept<'de> for Record {
+    fn is_whole(&self) -> bool {
+        matches!(self.slot, Given::Value(_))
+            || matches!((&self.source_epoch, &self.target_epoch), (Given::Value(_), Given::Value(_)))
+    }
+
+    /// Older versions of Teku write `[{}]` for a validator that never attested.
+    fn is_placeholder(&self) -> bool {
+        !self.has_fields
+    }
+
+    fn object<A: MapAccess<'de>>(mut entries: A) -> Result<Given<Self>, A::Error> {
+        let mut record = Self::default();
+        while let Some(field) = entries.next_key()? {
+            record.has_fields = true;
+            match field {
+                RecordField::Slot => record.slot.set("slot", entries.next_value()?)?,
+                RecordField::SourceEpoch => record.source_epoch.set("source_epoch", entries.next_value()?)?,
+                RecordField::TargetEpoch => record.target_epoch.set("target_epoch", entries.next_value()?)?,
+                RecordField::SigningRoot => record.signing_root.set("signing_root", entries.next_value()?)?,
+                RecordField::Unknown => entries.next_value::<IgnoredAny>().map(drop)?,
+            }
+        }
+        Ok(Given::Value(record))
+    }
+}
+
 impl<T> Given<T> {
     fn set<E: de::Error>(&mut self, field: &'static str, value: Self) -> Result<(), E> {
         let is_first = matches!(std::mem::replace(self, value), Self::Missing);
@@ -186,21 +228,17 @@ impl<T> Given<T> {
     }
 }
 
-macro_rules! accept_object {
-    ($($name:ident { $($field:ident),* }),+) => {
-        $(impl<'de> Accept<'de> for $name {
-            fn is_whole(&self) -> bool {
-                [$(matches!(self.$field, Given::Value(_))),*].iter().all(|is_there: &bool| *is_there)
-            }
-
-            fn object<A: MapAccess<'de>>(entries: A) -> Result<Given<Self>, A::Error> {
-                Self::deserialize(MapAccessDeserializer::new(entries)).map(Given::Value)
-            }
-        })+
-    };
+impl<'de> Accept<'de> for File {
+    fn object<A: MapAccess<'de>>(entries: A) -> Result<Given<Self>, A::Error> {
+        Self::deserialize(MapAccessDeserializer::new(entries)).map(Given::Value)
+    }
 }
 
-accept_object!(File {}, Metadata {}, Block { slot }, Attestation { source_epoch, target_epoch });
+impl<'de> Accept<'de> for Metadata {
+    fn object<A: MapAccess<'de>>(entries: A) -> Result<Given<Self>, A::Error> {
+        Self::deserialize(MapAccessDeserializer::new(entries)).map(Given::Value)
+    }
+}
 
 impl<'de, T: Accept<'de>> Deserialize<'de> for Given<T> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {

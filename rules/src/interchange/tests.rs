@@ -76,7 +76,8 @@ fn every_error_names_its_path() {
         (one("{}", "[]"), "data[0].signed_blocks: expected an array, got an object"),
         (one("[[]]", "[]"), "data[0].signed_blocks[0]: expected an object, got an array"),
         (one(r#"[{"slot":"1"},{}]"#, "[]"), "data[0].signed_blocks[1].slot: missing"),
-        (one("[]", "[{}]"), "data[0].signed_attestations[0].source_epoch: missing"),
+        (one(r#"[{},{"slot":"1"}]"#, "[]"), "data[0].signed_blocks[0].slot: missing"),
+        (one("[]", r#"[{"sourceEpoch":"1"}]"#), "data[0].signed_attestations[0].source_epoch: missing"),
         (
             one("[]", r#"[{"source_epoch":"1","target_epoch":null}]"#),
             "data[0].signed_attestations[0].target_epoch: expected a decimal number as text, got null",
@@ -108,6 +109,7 @@ fn a_list_that_is_left_out_is_empty() {
         (format!(r#","signed_blocks":{blocks}"#), one(blocks, "[]")),
         (format!(r#","signed_attestations":{votes}"#), one("[]", votes)),
         (String::new(), one("[]", "[]")),
+        (String::new(), one("[{}]", "[{}]")),
     ] {
         let short = file(&format!(r#"[{{"pubkey":"{KEY}"{fields}}}]"#));
         assert_eq!(Interchange::parse(short).unwrap(), Interchange::parse(whole).unwrap());
