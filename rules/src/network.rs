@@ -43,6 +43,19 @@ impl Network {
         builtin::by_name(name)
     }
 
+    /// The built-in network with this genesis validators root.
+    #[must_use]
+    pub fn by_root(root: &Root) -> Option<Self> {
+        let mut networks = Self::NAMES.iter().filter_map(|name| Self::by_name(name));
+        networks.find(|network| network.genesis_validators_root() == Some(*root))
+    }
+
+    /// A genesis validators root for messages, with the name of its network if that is built in.
+    #[must_use]
+    pub fn describe_root(root: &Root) -> String {
+        Self::by_root(root).map_or_else(|| root.to_string(), |network| format!("{root} ({})", network.name()))
+    }
+
     /// Reads a configuration file in the format of the consensus specification (`configs/mainnet.yaml`), or a beacon
     /// node's response to `/eth/v1/config/spec`. Unknown keys are ignored and omitted forks are unscheduled.
     /// `PRESET_BASE` selects the preset (mainnet, minimal, gnosis), and preset values in the file override it. The name

@@ -257,7 +257,7 @@ async fn nothing_of_a_bad_history_file_is_used() {
         (broken.to_string(), 400, "data[3].signed_attestations[0].target_epoch"),
         (foreign.to_string(), 412, "0xeeee"),
         ("{".to_owned(), 400, "JSON"),
-        (String::new(), 400, "JSON"),
+        (String::new(), 400, "is empty"),
     ] {
         let answer = post("/admin/v1/history/import", file).by("admin").of(&node).await;
         assert_eq!(answer.status, status, "{}", answer.body);

@@ -162,8 +162,8 @@ mod tests {
         assert!(slots(&paths).unwrap_err().starts_with("no interchange file"));
         std::fs::write(dir.path().join("a.json"), history(7, 1, 10)).unwrap();
         for (content, why) in [
-            ("", "the interchange file is not valid JSON"),
-            (&history(7, 2, 20)[..100], "the interchange file is not valid JSON"),
+            ("", "the interchange file is empty"),
+            (&history(7, 2, 20)[..100], "the interchange file is truncated"),
             (r#"{"message": "Unauthorized"}"#, "metadata: missing"),
             (&format!("[{}]", history(7, 2, 20)), "file: expected an object"),
             (&history(8, 2, 20), "for another chain"),

@@ -152,9 +152,7 @@ pub(crate) fn doubts(found: &SignerRecords, epochs_max: u64) -> Vec<String> {
 
 /// The age in epochs of the newest attestation of any validator; `None` without an attestation or a clock.
 fn epochs_behind(found: &SignerRecords, now_s: u64) -> Option<u64> {
-    let root = found.genesis_validators_root?;
-    let mut networks = Network::NAMES.iter().filter_map(|name| Network::by_name(name));
-    let network = networks.find(|network| network.genesis_validators_root() == Some(root))?;
+    let network = Network::by_root(&found.genesis_validators_root?)?;
     let votes = found.validators.iter().filter_map(|validator| validator.history.as_ref()?.attestation);
     let current = network.epoch_at_time(now_s.saturating_mul(1000))?;
     // One vote in the future must not hide how old all others are.

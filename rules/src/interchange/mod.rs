@@ -14,6 +14,7 @@ mod write;
 mod tests;
 
 use crate::command::HistoryImport;
+use crate::network::Network;
 use crate::primitives::{Epoch, PublicKey, Root, Slot};
 pub use complete::{Complete, Floors, add_change, add_history};
 pub use report::{ValidatorReport, Warning};
@@ -72,14 +73,16 @@ pub struct SignedAttestation {
 #[derive(Debug, thiserror::Error)]
 pub enum InterchangeError {
     /// Not JSON, or a field occurs twice in one object.
-    #[error("the interchange file is not valid JSON in UTF-8")]
-    Json(#[source] serde_json::Error),
+    #[error("the interchange file {0}")]
+    Json(String),
     /// The file is too large, has another version, or violates EIP-3076.
     #[error("{0}")]
     Invalid(String),
     /// The file is about another chain.
     #[error(
-        "metadata.genesis_validators_root: the file belongs to the chain {found}, this cluster signs for {expected}"
+        "the history belongs to the chain {}, but this cluster signs for {}: export the history of that network",
+        Network::describe_root(found),
+        Network::describe_root(expected)
     )]
     OtherChain {
         /// Genesis validators root of the file.

@@ -3,6 +3,7 @@
 use super::raw::{self, Decimal, Given, List, Scalar};
 use super::{FILE_BYTES_MAX, FORMAT_VERSION, Interchange, InterchangeError, SignedAttestation, SignedBlock};
 use crate::primitives::{HexError, Root, decode_fixed};
+use serde::de::IgnoredAny;
 use std::fmt;
 use std::str::FromStr;
 
@@ -67,7 +68,24 @@ impl Interchange {
 }
 
 fn object(text: &[u8], path: &Path<'_>) -> Result<raw::File, InterchangeError> {
-    require(serde_json::from_slice(text).map_err(InterchangeError::Json)?, path, "an object")
+    require(serde_json::from_slice(text).map_err(|error| not_json(text, &error))?, path, "an object")
+}
+
+fn not_json(text: &[u8], error: &serde_json::Error) -> InterchangeError {
+    let place = format!("line {} column {}", error.line(), error.column());
+    let mut documents = serde_json::Deserializer::from_slice(text).into_iter::<IgnoredAny>();
+    let mut has_document = || documents.next().is_some_and(|document| document.is_ok());
+
+    InterchangeError::Json(match text.trim_ascii_start().first() {
+        None => "is empty".to_owned(),
+        Some(b'<') => "is a web page or XML, not JSON".to_owned(),
+        Some(_) if error.is_eof() => format!("is truncated: its JSON ends at {place}"),
+        Some(_) if error.is_data() => format!("has the same field twice, at {place}"),
+        Some(b'{') if has_document() && has_document() => {
+            format!("holds a second document at {place}: put each into a file of its own")
+        }
+        Some(_) => format!("is not valid JSON at {place}"),
+    })
 }
 
 /// Rejects a key manager response that reports a failed deletion.

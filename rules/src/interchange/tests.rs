@@ -188,10 +188,17 @@ fn what_is_not_json_or_ambiguous_is_refused() {
     ));
     let cut = &file("[]")[..40];
     let trailing = format!("{}x", file("[]"));
-    for text in [twice.as_str(), lists_twice.as_str(), cut, trailing.as_str(), ""] {
+    for (text, cause) in [
+        (twice.as_str(), "has the same field twice, at line 1 column"),
+        (&lists_twice, "has the same field twice, at line 1 column"),
+        (cut, "is truncated: its JSON ends at line 1 column 40"),
+        (&trailing, "is not valid JSON at line 1 column"),
+        (&file("[]").repeat(2), "holds a second document at line 1 column"),
+        ("<html>", "is a web page"),
+        (" \n", "is empty"),
+    ] {
         let error = Interchange::parse(text).unwrap_err();
-        assert!(matches!(error, InterchangeError::Json(_)), "{text}: {error}");
-        assert!(std::error::Error::source(&error).is_some(), "the place stands in the source");
+        assert!(matches!(&error, InterchangeError::Json(why) if why.starts_with(cause)), "{text}: {error}");
     }
     assert!(matches!(Interchange::parse([0xff, 0xfe]), Err(InterchangeError::Json(_))));
     let deep = "[".repeat(100_000);
