@@ -12,7 +12,7 @@ use consigner_raft::{Cluster, ProposeError};
 use consigner_rules::command::proposal;
 use consigner_rules::interchange::{Interchange, for_other_signers};
 use consigner_rules::{HistoryImport, PublicKey, Root, State};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Histories proposed at one time: about 250 bytes each, so a batch stays far below the bound of an entry and lets
 /// intents to sign pass between two batches.
@@ -53,6 +53,23 @@ pub(crate) fn check_records_complete(cluster: &Cluster) -> Result<(), ApiError> 
 /// The minimal interchange, in the form that other signers accept.
 pub(crate) fn interchange(root: Root, histories: Vec<HistoryImport>) -> String {
     Interchange::minimal(root, histories.into_iter().map(for_other_signers)).to_json()
+}
+
+/// The validators for which a file contradicts what this cluster signed last. Call it before the file is merged.
+pub(crate) fn contradicted(cluster: &Cluster, file: &Interchange) -> BTreeSet<PublicKey> {
+    let mut keys = BTreeSet::new();
+    for (key, records) in file.validators() {
+        let own = cluster.read(|state| state.validator(key).map(|validator| validator.history));
+        if own.is_some_and(|own| records.contradict(&own)) {
+            keys.insert(*key);
+        }
+    }
+
+    // The merge erases the evidence, and the answer may never reach the caller.
+    if let Some(first) = keys.first() {
+        tracing::warn!(validators = keys.len(), %first, "a history contradicts what was signed here: two signers ran");
+    }
+    keys
 }
 
 /// Whether a history ends later than what is known of its validator.

@@ -7,11 +7,12 @@ use crate::admission::{Admin, Audited};
 use crate::audit::{Event, Operation, Outcome};
 use crate::cluster::wait_until_applied;
 use crate::error::ApiError;
-use crate::history::{check_future, merge, rises};
+use crate::history::{check_future, contradicted, merge, rises};
 use crate::key_floor::{ImportCandidate, ImportSecret, KeyFloor};
 use crate::key_import::{Deletions, ImportOrigin, ImportResult, ImportStatus, import_keys};
 use consigner_base::error::one_line;
 use consigner_base::time::now_ms;
+use consigner_raft::Cluster;
 use consigner_rules::interchange::{Interchange, InterchangeError};
 use consigner_rules::policy::{self, AdminVerb};
 use consigner_rules::slashing::History;
@@ -81,7 +82,7 @@ type Objections = BTreeMap<PublicKey, String>;
 pub(crate) struct Protection {
     /// What the keys signed elsewhere.
     histories: BTreeMap<PublicKey, HistoryImport>,
-    has_file: bool,
+    file: Option<Interchange>,
     /// Keys whose records prove that two signers ran.
     two_signers: BTreeSet<PublicKey>,
     /// Keys to take despite objections: the caller knows that no other signer has them.
@@ -102,7 +103,7 @@ impl Protection {
         let two_signers = file.report().into_iter().filter(|report| report.two_signers);
         Ok(Self {
             histories: file.reduce().into_iter().map(|history| (history.public_key, history)).collect(),
-            has_file: true,
+            file: Some(file),
             two_signers: two_signers.map(|report| report.public_key).collect(),
             accepted,
             ..Self::default()
@@ -112,6 +113,12 @@ impl Protection {
     /// For a caller that can name the justified epoch, and is asked for it where a floor needs it.
     pub(crate) fn with_justified(self, justified: Option<Epoch>) -> Self {
         Self { justified, lacks_justified: justified.is_none(), ..self }
+    }
+
+    /// Adds the keys whose history contradicts the cluster's own record to those that ran on two signers.
+    pub(crate) fn compared_with(mut self, cluster: &Cluster) -> Self {
+        self.two_signers.extend(self.file.iter().flat_map(|file| contradicted(cluster, file)));
+        self
     }
 
     /// Those of `keys` that the caller may not import, or that may be signing elsewhere.
@@ -147,7 +154,7 @@ impl Protection {
         let is_up_to_date = |known: &Validator| match self.histories.get(key) {
             Some(history) => known.history.is_covered_by(history) && floor.too_old(history, now_ms()).is_none(),
             // It never signed, so the file exported by its deletion could not name it.
-            None => self.has_file && state.covered(known) == History::default(),
+            None => self.file.is_some() && state.covered(known) == History::default(),
         };
         if state.validator(key).is_some_and(|known| known.deletions > 0 && !is_up_to_date(known)) {
             return Some(
@@ -179,6 +186,7 @@ impl ImportRequest {
     pub(crate) async fn begin(admin: Admin, protection: Protection, source: &'static str) -> Result<Self, ApiError> {
         admin.recheck_authorization().await?;
         let deletions = Deletions::seen(&admin.app.cluster);
+        let protection = protection.compared_with(&admin.app.cluster);
         Ok(Self { admin, protection, deletions, source })
     }
 
@@ -280,7 +288,7 @@ impl ImportRequest {
 
     fn result(&self, result: ImportResult) -> KeyResult {
         let ImportResult { public_key, status, log_index, note } = result;
-        let is_missing = self.protection.has_file && !self.protection.histories.contains_key(&public_key);
+        let is_missing = self.protection.file.is_some() && !self.protection.histories.contains_key(&public_key);
         let no_record = is_missing.then(|| "the slashing protection has no record of it".to_owned());
         let (status, message) = match status {
             ImportStatus::Imported => (Status::Imported, note.or(no_record)),

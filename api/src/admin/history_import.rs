@@ -8,7 +8,7 @@ use crate::app::App;
 use crate::audit::Operation;
 use crate::cluster::genesis_root;
 use crate::error::ApiError;
-use crate::history::{Merged, check_future, future_warning, merge, tally};
+use crate::history::{Merged, check_future, contradicted, future_warning, merge, tally};
 use crate::json::Json;
 use crate::offload::compute;
 use crate::wire::{Data, ImportedHistory};
@@ -35,7 +35,7 @@ pub(crate) async fn post(
     admin.take_history_permit()?;
     let root = genesis_root(&admin.app.cluster, ApiError::Conflict)?;
     let body = read_body(request, BODY, None).await?;
-    let (histories, reports) = compute(move || parse_file(&body, &root)).await??;
+    let (file, histories, reports) = compute(move || parse_file(&body, &root)).await??;
     if !allow_future {
         check_future(&admin.app, &histories).map_err(|why| {
             let advice = "if that is meant: consigner history import --allow-future (?allow-future=true)";
@@ -44,12 +44,17 @@ pub(crate) async fn post(
     }
     admin.recheck_authorization().await?;
     admin.key_access()?.all_of(&histories.iter().map(|history| history.public_key).collect::<Vec<_>>())?;
+
+    let cluster = admin.app.cluster.clone();
+    let contradicted = compute(move || contradicted(&cluster, &file)).await?;
+
     let intent = format!("{} validators", histories.len());
     let data = admin.audited(Operation::HistoryImport, intent, |admin| async move {
         let maxima: BTreeMap<_, _> = histories.iter().map(|history| (history.public_key, history.clone())).collect();
         let mut merged = merge(&admin, histories).await?;
         let line = |report: &ValidatorReport| {
-            line(&admin.app, report, maxima.get(&report.public_key), merged.remove(&report.public_key))
+            let key = &report.public_key;
+            line(&admin.app, report, maxima.get(key), merged.remove(key), contradicted.contains(key))
         };
         let lines: Vec<ImportedHistory> = reports.iter().map(line).collect();
         let (outcome, reason) = tally("merged", lines.iter().map(|line| line.status.as_str()));
@@ -58,10 +63,16 @@ pub(crate) async fn post(
     Ok(Json(Data { data: data.await? }))
 }
 
-fn parse_file(text: &[u8], root: &Root) -> Result<(Vec<HistoryImport>, Vec<ValidatorReport>), InterchangeError> {
+fn parse_file(
+    text: &[u8],
+    root: &Root,
+) -> Result<(Interchange, Vec<HistoryImport>, Vec<ValidatorReport>), InterchangeError> {
     let file = Interchange::parse(text)?;
     file.check_genesis(root)?;
-    Ok((file.reduce(), file.report()))
+
+    let histories = file.reduce();
+    let reports = file.report();
+    Ok((file, histories, reports))
 }
 
 fn line(
@@ -69,6 +80,7 @@ fn line(
     report: &ValidatorReport,
     maxima: Option<&HistoryImport>,
     result: Option<Merged>,
+    is_contradicted: bool,
 ) -> ImportedHistory {
     let (status, mut message) = match result {
         Some(Ok(true)) => ("merged", counts(report)),
@@ -87,7 +99,11 @@ fn line(
         message.push_str("; ");
         message.push_str(&warning);
     }
-    if report.two_signers {
+    if is_contradicted {
+        message.push_str("; warning: it holds a message that is slashable together with one signed here");
+    }
+    let two_signers = report.two_signers || is_contradicted;
+    if two_signers {
         message.push_str("; two signers ran with this key: stop one of them");
     }
     let votes = maxima.and_then(|maxima| maxima.attestation);
@@ -98,7 +114,7 @@ fn line(
         source_epoch: votes.map(|votes| votes.max_source_epoch.to_string()),
         target_epoch: votes.map(|votes| votes.max_target_epoch.to_string()),
         message,
-        two_signers: report.two_signers,
+        two_signers,
     }
 }
 

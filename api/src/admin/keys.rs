@@ -66,7 +66,7 @@ pub(crate) async fn import(mut admin: Admin, request: Request) -> Result<Json<Da
         let request = ImportRequest::begin(admin, protection, "from an operator").await?;
         run_to_completion(import_all(request, items, recipient)).await?
     } else {
-        check(&admin, &protection, to_check).await?
+        check(&admin, protection, to_check).await?
     };
     Ok(Json(Data { data }))
 }
@@ -97,11 +97,13 @@ async fn import_all(
 }
 
 /// Those of `keys` that an import would refuse.
-async fn check(admin: &Admin, protection: &Protection, keys: Vec<PublicKey>) -> Result<Vec<KeyResult>, ApiError> {
+async fn check(admin: &Admin, protection: Protection, keys: Vec<PublicKey>) -> Result<Vec<KeyResult>, ApiError> {
     admin.recheck_authorization().await?;
     if let Some(why) = data_key::objection(&admin.app.cluster, &admin.app.key_loader).await {
         return Err(ApiError::Conflict(why));
     }
+
+    let protection = protection.compared_with(&admin.app.cluster);
     let objections = protection.objections(admin, &keys)?;
     Ok(keys.into_iter().filter_map(|key| Some(KeyResult::error(Some(key), objections.get(&key)?.clone()))).collect())
 }

@@ -179,4 +179,17 @@ async fn two_signers_of_one_key_are_told_of_and_asked_for() {
     let held = post_keys(KEYSTORES, &body).through(&node.manager()).await.json();
     assert_eq!(statuses(&held), ["duplicate"]);
     assert!(held["data"][0]["message"].as_str().unwrap().contains("two signers"), "{held}");
+
+    // The rival is not the file's newest record, and the file is consistent in itself.
+    for (target, has_keystore) in [(EPOCH - 4, true), (EPOCH - 2, false)] {
+        assert!(votes(&node, &key, target).await);
+        let rival = |target: u64| json!({"source_epoch": target - 1, "target_epoch": target, "signing_root": root});
+        past["data"][0]["signed_attestations"] = json!([rival(target), rival(target + 1)]);
+        let answer = if has_keystore {
+            post_keys(KEYSTORES, &import_of(&secrets, Some(&past))).through(&node.manager()).await
+        } else {
+            post(HISTORY, past.to_string()).by("admin").of(&node).await
+        };
+        assert!(answer.json()["data"][0]["message"].as_str().unwrap().contains("two signers"), "{}", answer.body);
+    }
 }
