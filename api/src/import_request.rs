@@ -147,6 +147,40 @@ impl Protection {
         }))
     }
 
+    /// Splits those of `keys` whose history is newer than the cluster's into the ones to merge and the refused ones.
+    ///
+    /// The right to import a key includes its history. But for a key that is held already, a history could stop it from
+    /// signing, so that needs the right to import histories.
+    pub(crate) fn mergeable(
+        &self,
+        admin: &Admin,
+        keys: &[PublicKey],
+    ) -> Result<(Vec<PublicKey>, Objections), ApiError> {
+        let cluster = &admin.app.cluster;
+        let mut not_merged = Objections::new();
+        let mut rising = BTreeSet::new();
+        for history in keys.iter().filter_map(|key| self.histories.get(key)) {
+            if !cluster.read(|state| rises(state, history)) {
+                continue;
+            }
+            if let Err(why) = check_future(&admin.app, [history]) {
+                let advice = "if that is meant, merge it first: consigner history import --allow-future";
+                not_merged.insert(history.public_key, format!("{why}; {advice}"));
+            } else {
+                rising.insert(history.public_key);
+            }
+        }
+
+        let (held, new): (Vec<_>, Vec<_>) = cluster.read(|state| rising.into_iter().partition(|key| state.holds(key)));
+        let mut permitted = admin.key_access()?.among(new);
+        let history_import = KeyAccess::new(admin.authorizer(), policy::Operation::Admin(AdminVerb::HistoryImport));
+        permitted.extend(history_import.among(held.clone()));
+        let why = "it is held already, and signs on without what it has signed elsewhere: merging that needs the right \
+                   admin.history-import";
+        not_merged.extend(held.into_iter().filter(|key| !permitted.contains(key)).map(|key| (key, why.to_owned())));
+        Ok((permitted, not_merged))
+    }
+
     fn objection(&self, floor: &KeyFloor, state: &State, key: &PublicKey) -> Option<String> {
         if self.accepted.contains(key) || state.holds(key) {
             return None;
@@ -248,32 +282,9 @@ impl ImportRequest {
 
     /// Merges the histories of `keys`, even of those that did not decrypt: a retry without the file must not import
     /// them without a history. Returns the keys whose history was not merged.
-    ///
-    /// The right to import a key includes its history. But for a key that is held already, a history could stop it from
-    /// signing, so that needs the right to import histories.
     async fn merge_histories(&self, keys: &[PublicKey]) -> Result<Objections, ApiError> {
         let Self { admin, protection, .. } = self;
-        let cluster = &admin.app.cluster;
-        let mut not_merged = Objections::new();
-        let mut rising = BTreeSet::new();
-        for history in keys.iter().filter_map(|key| protection.histories.get(key)) {
-            if !cluster.read(|state| rises(state, history)) {
-                continue;
-            }
-            if let Err(why) = check_future(&admin.app, [history]) {
-                let advice = "if that is meant, merge it first: consigner history import --allow-future";
-                not_merged.insert(history.public_key, format!("{why}; {advice}"));
-            } else {
-                rising.insert(history.public_key);
-            }
-        }
-        let (held, new): (Vec<_>, Vec<_>) = cluster.read(|state| rising.into_iter().partition(|key| state.holds(key)));
-        let mut permitted = admin.key_access()?.among(new);
-        let history_import = KeyAccess::new(admin.authorizer(), policy::Operation::Admin(AdminVerb::HistoryImport));
-        permitted.extend(history_import.among(held.clone()));
-        let why = "it is held already, and signs on without what it has signed elsewhere: merging that needs the right \
-                   admin.history-import";
-        not_merged.extend(held.into_iter().filter(|key| !permitted.contains(key)).map(|key| (key, why.to_owned())));
+        let (permitted, mut not_merged) = protection.mergeable(admin, keys)?;
         if permitted.is_empty() {
             return Ok(not_merged);
         }

@@ -104,7 +104,8 @@ async fn check(admin: &Admin, protection: Protection, keys: Vec<PublicKey>) -> R
     }
 
     let protection = protection.compared_with(&admin.app.cluster);
-    let objections = protection.objections(admin, &keys)?;
+    let (_, mut objections) = protection.mergeable(admin, &keys)?;
+    objections.extend(protection.objections(admin, &keys)?);
     Ok(keys.into_iter().filter_map(|key| Some(KeyResult::error(Some(key), objections.get(&key)?.clone()))).collect())
 }
 
