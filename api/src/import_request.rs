@@ -96,6 +96,8 @@ pub(crate) struct Protection {
 impl Protection {
     /// Answers 400 for a text that is not EIP-3076, or is for another chain.
     pub(crate) fn parse(text: Option<&str>, accepted: BTreeSet<PublicKey>, root: &Root) -> Result<Self, ApiError> {
+        // Scripts send an empty text where they have no history.
+        let text = text.filter(|text| !text.trim().is_empty());
         let Some(text) = text else { return Ok(Self { accepted, ..Self::default() }) };
         let refuse = |why: InterchangeError| ApiError::BadRequest(format!("slashing_protection: {}", one_line(&why)));
         let file = Interchange::parse(text.as_bytes()).map_err(refuse)?;

@@ -1,12 +1,14 @@
 //! Parses bodies that hold secrets, and never quotes them in errors.
 
 use crate::error::ApiError;
+use consigner_base::text::{self, Text};
 use serde::de::DeserializeOwned;
 use serde_json::error::Category;
 
 /// Parses a body. The error says where and what was expected, and repeats nothing of the body: it may hold passwords.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, ApiError> {
-    serde_json::from_slice(body).map_err(|error| {
+    let decoded = decode(body)?;
+    serde_json::from_slice(decoded.as_ref().map_or(body, |text| text.as_bytes())).map_err(|error| {
         let line = error.line();
         let column = error.column();
         let text = error.to_string();
@@ -20,6 +22,14 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8], shape: &str) -> Result<T, 
         };
         ApiError::BadRequest(format!("the body is not {shape}: {why}"))
     })
+}
+
+/// Decodes a body that is a file as an editor saved it. `None` if it starts as plain JSON does, which saves the copy.
+pub(crate) fn decode(body: &[u8]) -> Result<Option<Text>, ApiError> {
+    if matches!(body.trim_ascii_start(), [b'{', 1..=0xff, ..]) {
+        return Ok(None);
+    }
+    text::decode(body).map(Some).map_err(|why| ApiError::BadRequest(format!("the body is not JSON: {why}")))
 }
 
 #[cfg(test)]
@@ -44,6 +54,8 @@ mod tests {
             (format!("{{\"passwords\":[\"{secret}\""), "ends too early"),
             (format!("{{\"passwords\":[{secret}]}}"), "not JSON at line 1"),
             (format!("\"{secret}\""), "another type"),
+            ("\u{feff}{}".to_owned(), "missing field `passwords`"),
+            (format!("PK\x03\x04\0{secret}"), "zip archive: unpack it"),
         ] {
             let Err(error) = parse::<Login>(body.as_bytes(), "{..}") else { panic!("{body} was understood") };
             let text = error.to_string();

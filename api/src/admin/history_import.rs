@@ -11,9 +11,10 @@ use crate::error::ApiError;
 use crate::history::{Merged, check_future, contradicted, future_warning, merge, tally};
 use crate::json::Json;
 use crate::offload::compute;
+use crate::secrets;
 use crate::wire::{Data, ImportedHistory};
 use axum::extract::{RawQuery, Request};
-use consigner_rules::interchange::{Interchange, InterchangeError, ValidatorReport};
+use consigner_rules::interchange::{Interchange, ValidatorReport};
 use consigner_rules::{HistoryImport, Root};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -63,11 +64,9 @@ pub(crate) async fn post(
     Ok(Json(Data { data: data.await? }))
 }
 
-fn parse_file(
-    text: &[u8],
-    root: &Root,
-) -> Result<(Interchange, Vec<HistoryImport>, Vec<ValidatorReport>), InterchangeError> {
-    let file = Interchange::parse(text)?;
+fn parse_file(body: &[u8], root: &Root) -> Result<(Interchange, Vec<HistoryImport>, Vec<ValidatorReport>), ApiError> {
+    let decoded = secrets::decode(body)?;
+    let file = Interchange::parse(decoded.as_ref().map_or(body, |text| text.as_bytes()))?;
     file.check_genesis(root)?;
 
     let histories = file.reduce();

@@ -111,7 +111,7 @@ pub(crate) fn parse_import(body: &[u8], root: &Root) -> Result<(Vec<Locked>, Pro
             passwords.len()
         )));
     }
-    if slashing_protection.is_none() {
+    if slashing_protection.as_deref().is_none_or(|text| text.trim().is_empty()) {
         refuse_misspelt_history(body)?;
     }
     let protection = Protection::parse(slashing_protection.as_deref(), accept, root)?;

@@ -202,7 +202,7 @@ async fn a_malformed_call_changes_nothing() {
         (with("passwords", json!("password 0")), "another type"),
         (with("keystores", json!([1])), "another type"),
         (with("slashing_protection", json!({})), "another type"),
-        (with("slashing_protection", json!("")), "slashing_protection: the interchange file is not valid JSON"),
+        (with("slashing_protection", json!("{")), "slashing_protection: the interchange file is truncated"),
         (with("slashing_protection", json!(broken)), "version \"4\" is not supported"),
         (with("slashing_protection", json!(foreign)), "0xeeee"),
     ] {
@@ -218,8 +218,10 @@ async fn a_malformed_call_changes_nothing() {
         assert_eq!(answer.status, 400, "{body}: {}", answer.body);
         conforms("delete", &answer);
     }
-    let nothing = json!({"keystores": [], "passwords": [], "slashing_protection": null});
-    assert_eq!(import(&manager, &nothing).await.json(), json!({"data": []}));
+    for no_history in [Value::Null, json!("")] {
+        let nothing = json!({"keystores": [], "passwords": [], "slashing_protection": no_history});
+        assert_eq!(import(&manager, &nothing).await.json(), json!({"data": []}));
+    }
     assert_eq!(delete(&manager, &[]).await.0, Vec::<String>::new());
 }
 
