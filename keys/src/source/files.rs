@@ -4,9 +4,10 @@ use super::error::SourceError;
 use crate::file_user::FileUser;
 use crate::secret_file::SecretVariant;
 use consigner_base::file;
+use consigner_base::format::BinaryFormat;
 use consigner_base::text::{self, NotText, Text};
 use std::fs;
-use std::io::{ErrorKind, Read as _};
+use std::io::ErrorKind;
 use std::os::unix::ffi::OsStrExt;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -33,9 +34,6 @@ impl Warning {
         (variant != SecretVariant::Plain).then(|| Self::Other(format!("{origin} opens with {variant}")))
     }
 }
-
-/// Enough to see what kind of JSON document a file holds.
-const HEAD_BYTES: u64 = 4096;
 
 /// How to treat a key or password file that other users can read.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
@@ -84,21 +82,33 @@ pub(super) fn read(path: &Path, bytes_max: u64) -> Result<Content, SourceError> 
         return Err(SourceError::Invalid(format!("{} is not a regular file", path.display())));
     }
     let bytes = file::read_open(&file, bytes_max).map_err(|error| {
-        let is_too_large = error.kind() == ErrorKind::FileTooLarge;
-        if is_too_large { SourceError::TooLarge(path.to_owned(), bytes_max) } else { failed(error) }
+        if error.kind() != ErrorKind::FileTooLarge {
+            return failed(error);
+        }
+        wrong_format(path).unwrap_or_else(|| SourceError::TooLarge(path.to_owned(), bytes_max))
     })?;
     Ok(Content { bytes, loose_mode: FileUser::this_process().loose_mode(path, &metadata) })
 }
 
 /// The start of a file that is too large to be read, if that is text.
 pub(super) fn head(path: &Path) -> Option<Text> {
-    let bytes = file::read_stream(fs::File::open(path).ok()?.take(HEAD_BYTES), HEAD_BYTES).ok()?;
-    text::decode(&bytes).ok()
+    text::decode(&file::head(path).ok()?).ok()
+}
+
+/// The error for a regular file that is an archive or a database.
+fn wrong_format(path: &Path) -> Option<SourceError> {
+    let format = BinaryFormat::detect(&file::head(path).ok()?)?;
+    Some(SourceError::Invalid(format!("{}: {format}", path.display())))
 }
 
 /// The entries of a directory in the order of their names, without hidden ones (`..data` of Kubernetes, `.DS_Store`,
 /// editors' swap files).
 pub(super) fn list(directory: &Path) -> Result<Vec<PathBuf>, SourceError> {
+    if directory.is_file() {
+        let advice = format!("{} is a file: name the directory that holds it", directory.display());
+        return Err(wrong_format(directory).unwrap_or(SourceError::Invalid(advice)));
+    }
+
     let failed = |source| SourceError::Read(directory.to_owned(), source);
     let mut paths = Vec::new();
     for entry in fs::read_dir(directory).map_err(failed)? {

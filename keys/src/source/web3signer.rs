@@ -124,8 +124,11 @@ impl KeyConfigSource {
         document: &KeyDocument,
         loose: LoosePermissions,
     ) -> Result<Candidate, SourceError> {
-        let path = self.directory.join(document.required("keystoreFile")?);
-        let password_file = self.directory.join(document.required("keystorePasswordFile")?);
+        let keystore_name = document.required("keystoreFile")?;
+        let password_name = document.required("keystorePasswordFile")?;
+        let path = self.locate(keystore_name)?;
+        let password_file = self.locate(password_name)?;
+
         let content = files::read(&path, KEYSTORE_BYTES_MAX as u64)?;
         loose.check(&path, content.loose_mode)?;
         lock::check(&path)?;
@@ -139,6 +142,21 @@ impl KeyConfigSource {
             material: Material::Keystore { keystore, password },
             warnings,
         })
+    }
+
+    /// Resolves a path of a configuration. A missing file is not looked for elsewhere: one of the same name may hold
+    /// another key.
+    fn locate(&self, name: &str) -> Result<PathBuf, SourceError> {
+        let path = self.directory.join(name);
+        let may_be_foreign = name.starts_with('/') || name.contains(['\\', ':']);
+        if may_be_foreign && matches!(path.try_exists(), Ok(false)) {
+            return Err(SourceError::Invalid(format!(
+                "cannot read {name}: there is no such file here. If the configuration comes from a container or \
+                 another machine, mount the files at that path, or make the path relative to {}",
+                self.directory.display()
+            )));
+        }
+        Ok(path)
     }
 
     fn vault(&self, document: &KeyDocument) -> Result<VaultSecretSpec, SourceError> {

@@ -293,3 +293,19 @@ fn only_files_with_secrets_must_be_private() {
     let open = Warning::OpenToOthers { path: root.join("raw.yaml"), mode: 0o640 };
     assert_eq!(warnings, [vec![open], vec![], vec![]]);
 }
+
+#[test]
+fn a_path_of_another_machine_and_an_archive_are_explained() {
+    let folder = tempfile::tempdir().unwrap();
+    let root = folder.path();
+    for path in [&format!("{}/container/a.json", root.display()), r"C:\keys\a.json"] {
+        write(&root.join("a.yaml"), format!("type: file-keystore\nkeystoreFile: {path}\nkeystorePasswordFile: a.txt"));
+        let candidates = KeyConfigSource { directory: root.to_owned() }.read().unwrap();
+        let Material::Failed(error) = &candidates[0].material else { panic!("{candidates:?}") };
+        assert!(error.to_string().contains("another machine"), "{error}");
+    }
+
+    write(&root.join("keys.zip"), b"PK\x03\x04\0");
+    let error = KeyConfigSource { directory: root.join("keys.zip") }.read().unwrap_err();
+    assert!(error.to_string().ends_with("unpack it first"), "{error}");
+}
