@@ -1,7 +1,9 @@
 //! Reads every configured source, for a node and for `consigner keys import`. One that fails does not stop the others.
 
 use crate::config::SourceConfig;
-use consigner_keys::source::{Candidate, KeyConfigSource, LoosePermissions, Material, SourceError};
+use consigner_keys::source::{
+    Candidate, KeyConfigSource, Leftover, LeftoverSearch, LoosePermissions, Material, SourceError,
+};
 
 /// The result of reading all sources.
 #[derive(Default)]
@@ -10,6 +12,8 @@ pub struct Gathered {
     pub candidates: Vec<Candidate>,
     /// Every source that was opened, in the order of reading.
     pub reads: Vec<SourceRead>,
+    /// What looks like a key or a history in the sources' directories, but was not read.
+    pub leftovers: Vec<Leftover>,
 }
 
 /// A source that was opened.
@@ -40,6 +44,13 @@ pub async fn gather(config: &SourceConfig, loose: LoosePermissions) -> Gathered 
         let read = blocking(move || directory.read_with(loose)).await;
         gathered.take(source, Some("keystores-bulk-loading"), read);
     }
+
+    let search = LeftoverSearch::new(&gathered.candidates);
+    let keystores = config.keystores.as_ref().map(|source| source.keystores.clone());
+    let key_config = config.key_config.clone();
+    gathered.leftovers =
+        tokio::task::spawn_blocking(move || search.run(keystores, key_config)).await.unwrap_or_default();
+
     // Boxed: the futures of the AWS SDK nest so deeply that every caller would reach the compiler's recursion limit.
     Box::pin(remote(config, &mut gathered)).await;
     gathered

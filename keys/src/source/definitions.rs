@@ -12,7 +12,7 @@ use std::cell::Cell;
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
 
-const FILE: &str = "validator_definitions.yml";
+pub(super) const FILE: &str = "validator_definitions.yml";
 
 /// The size limit: tens of thousands of validators at about 500 bytes per definition.
 const FILE_BYTES_MAX: u64 = 32 << 20;
@@ -48,7 +48,7 @@ impl Definitions {
         })
     }
 
-    fn read_file(path: &Path) -> Result<Self, SourceError> {
+    pub(super) fn read_file(path: &Path) -> Result<Self, SourceError> {
         let content = files::read(path, FILE_BYTES_MAX)?;
         let documents: Vec<Vec<KeyDocument>> = key_document::read(&content.text(path)?)?;
         let mut all = Self { path: path.to_path_buf(), loose_mode: content.loose_mode, ..Self::default() };
@@ -72,6 +72,16 @@ impl Definitions {
         }
         self.definitions.push(Definition { is_enabled, fields });
         Ok(())
+    }
+
+    /// The enabled validators that have a keystore, each with its path.
+    pub(super) fn enabled_keystores(&self) -> impl Iterator<Item = (PublicKey, PathBuf)> {
+        self.definitions.iter().filter(|definition| definition.is_enabled).filter_map(
+            |Definition { fields, .. }| {
+                let public_key = fields.optional("voting_public_key")?.parse().ok()?;
+                Some((public_key, self.beside(fields.optional("voting_keystore_path")?)))
+            },
+        )
     }
 
     /// Refuses the keystore of a disabled validator.

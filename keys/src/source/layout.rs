@@ -28,7 +28,7 @@ const FOLDERS: &[&str] = &["validators", "keystores", "keys", "validator_keys"];
 const WALLET_PLACES: &[&str] = &["", "accounts", "direct/accounts", "imported/accounts"];
 const WALLET_FILE: &str = "all-accounts.keystore.json";
 /// Files that only look like keystores: Nimbus's reference to a remote key, and Lighthouse's cache.
-const OTHER_FILES: &[&str] = &["remote_keystore.json", "validator_key_cache.json"];
+pub(super) const OTHER_FILES: &[&str] = &["remote_keystore.json", "validator_key_cache.json"];
 /// The name prefix of the file that the deposit CLI writes beside its keystores.
 const DEPOSIT_DATA_PREFIX: &str = "deposit_data";
 
@@ -86,6 +86,11 @@ fn may_be_keystore(file: &KeystoreFile) -> bool {
 /// Whether a JSON file is a keystore, possibly a damaged one.
 pub fn looks_like_keystore(text: &str) -> bool {
     text.contains("\"crypto\"")
+}
+
+/// Whether a text is an interchange file (EIP-3076), or a part of one.
+pub fn looks_like_history(text: &str) -> bool {
+    ["interchange_format", "\"signed_blocks\"", "\"signed_attestations\""].iter().any(|field| text.contains(field))
 }
 
 fn wallets(path: &Path) -> Vec<KeystoreFile> {

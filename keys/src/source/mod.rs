@@ -18,6 +18,7 @@ mod files;
 mod gcp;
 mod key_document;
 mod layout;
+mod leftovers;
 mod loading;
 mod lock;
 #[cfg(any(feature = "aws", feature = "cloud"))]
@@ -39,7 +40,8 @@ pub use directory::DirectorySource;
 pub use error::SourceError;
 pub use fetcher::fetcher;
 pub use files::{LoosePermissions, Warning};
-pub use layout::{KEYSTORES_MAX, looks_like_keystore};
+pub use layout::{KEYSTORES_MAX, looks_like_history, looks_like_keystore};
+pub use leftovers::{Leftover, LeftoverKind, LeftoverSearch};
 pub use loading::{Loading, Progress};
 pub use passwords::Passwords;
 pub use remote::{

@@ -2,7 +2,10 @@
 
 use crate::support::{keystore, load_all, name, utf16, write};
 use consigner_keys::keystore::DecryptPool;
-use consigner_keys::source::{Candidate, DirectorySource, Material, Outcome, Passwords, SourceError, Warning};
+use consigner_keys::source::{
+    Candidate, DirectorySource, Leftover, LeftoverKind, LeftoverSearch, Material, Outcome, Passwords, SourceError,
+    Warning,
+};
 use consigner_rules::PublicKey;
 use consigner_testkit::need;
 use std::collections::BTreeSet;
@@ -466,4 +469,38 @@ fn a_keystore_that_is_locked_itself_is_not_read() {
     drop(nimbus.stdin.take());
     nimbus.wait().unwrap();
     assert_eq!(outcomes(folder.path(), &read(folder.path(), Passwords::Beside))[0].1, None);
+}
+
+#[test]
+fn what_looks_like_a_key_or_a_history_and_was_not_read_is_named() {
+    let folder = tempfile::tempdir().unwrap();
+    let root = folder.path();
+    for (file, index) in [("a.json", 1), ("copy/a.json", 1), ("b.json.txt", 2), ("x/y/c.json", 3), ("x/y/d", 4)] {
+        write(&root.join(file), utf16(&keystore(index, "p").to_json()));
+    }
+    let padded = |start: &str| format!("{start:100}");
+    write(&root.join("a.txt"), "p");
+    write(&root.join("notes.txt"), padded("nothing of interest"));
+    write(&root.join("backup"), padded("PK\x03\x04"));
+    write(&root.join("history.json"), padded(r#"{"metadata": {"interchange_format_version": "5"}}"#));
+    write(&root.join("x/e.yaml"), padded("type: file-keystore\nkeystoreFile: e.json"));
+    let definition = format!("- voting_public_key: \"{}\"\n  voting_keystore_path: /srv/f.json", name(5));
+    write(&root.join("validator_definitions.yml"), definition);
+    symlink(root, root.join("x/loop")).unwrap();
+
+    let candidates = read(root, Passwords::Beside);
+    assert_eq!(outcomes(root, &candidates), [("a.json".to_owned(), None)]);
+
+    let expected = [
+        (LeftoverKind::Keystore, vec!["b.json.txt"]),
+        (LeftoverKind::Keystore, vec!["x/y/c.json", "x/y/d"]),
+        (LeftoverKind::Defined, vec!["/srv/f.json"]),
+        (LeftoverKind::Configuration, vec!["x/e.yaml"]),
+        (LeftoverKind::History, vec!["history.json"]),
+        (LeftoverKind::Archive, vec!["backup"]),
+    ];
+    assert_eq!(
+        LeftoverSearch::new(&candidates).run(Some(root.to_owned()), None),
+        expected.map(|(kind, files)| Leftover { kind, paths: files.iter().map(|file| root.join(file)).collect() })
+    );
 }

@@ -20,7 +20,9 @@ pub(super) use batch::{BATCH, OpenedKey};
 use consigner_api::client::{CallError, ClusterClient, keys};
 use consigner_api::wire::KeyEntry;
 use consigner_base::error::{Context as _, one_line};
-use consigner_keys::source::{Loaded, Loading, LoosePermissions, Outcome, Progress as Reached, fetcher};
+use consigner_keys::source::{
+    Leftover, LeftoverKind, Loaded, Loading, LoosePermissions, Outcome, Progress as Reached, fetcher,
+};
 use consigner_node::config::SourceConfig;
 use consigner_node::source;
 use consigner_rules::PublicKey;
@@ -32,6 +34,7 @@ use http::StatusCode;
 pub(super) use importer::{Importer, SendError};
 use report::{ImportReport, KeyOutcome};
 use std::collections::BTreeSet;
+use std::path::Path;
 use std::sync::OnceLock;
 use std::time::{Duration, Instant};
 use tokio::sync::mpsc;
@@ -48,6 +51,9 @@ pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
         output::complain(&doubt);
     }
     let report = import(&args, &config, history.as_ref(), &args.access.admin()?).await?;
+    for warning in &report.warnings {
+        output::complain(&format!("warning: {warning}"));
+    }
     if !args.access.printed_json(&report) {
         report.print_totals();
     }
@@ -78,6 +84,7 @@ async fn import(
         return Err(refusal.into());
     }
     let mut report = ImportReport::default();
+    report.warnings = unread_files(args, &gathered.leftovers);
     for (source, error) in gathered.failures() {
         report.sources_failed += 1;
         report.add(KeyOutcome::failed(source.to_owned(), None, one_line(error)), args.access.json);
@@ -111,6 +118,19 @@ async fn import(
     report.encryption = importer.encryption();
     report.stopped = stopped.into_inner();
     Ok(report)
+}
+
+/// Describes the files that neither a source nor `--slashing-protection` has read.
+fn unread_files(args: &ImportArgs, leftovers: &[Leftover]) -> Vec<String> {
+    let histories: Vec<_> = args.slashing_protection.iter().flatten().flat_map(|path| path.canonicalize()).collect();
+    let is_given =
+        |path: &Path| path.canonicalize().is_ok_and(|path| histories.iter().any(|given| path.starts_with(given)));
+
+    let describe = |mut leftover: Leftover| {
+        leftover.paths.retain(|path| leftover.kind != LeftoverKind::History || !is_given(path));
+        (!leftover.paths.is_empty()).then(|| leftover.to_string())
+    };
+    leftovers.iter().cloned().filter_map(describe).collect()
 }
 
 /// Merges the histories of keys that were not sent, so that a later import without the file is safe.

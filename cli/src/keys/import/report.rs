@@ -26,6 +26,9 @@ pub(in crate::keys) struct ImportReport {
     imported: usize,
     duplicate: usize,
     error: usize,
+    /// Files that look like keys or histories, and were not read.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub(super) warnings: Vec<String>,
     /// Why the import was aborted, if it was.
     pub(super) stopped: Option<String>,
     /// The weakest way in which a secret was sent, if any was.

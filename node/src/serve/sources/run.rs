@@ -49,6 +49,9 @@ impl Sources {
         let gathered = source::gather(&self.config, self.config.loose_files()).await;
         gathered.reads.iter().for_each(|read| access::of_source(&self.audit, read));
         summary.count_bulk_loads(&gathered.reads, &gathered.candidates);
+        for leftover in gathered.leftovers.iter().take(NAMED_MAX) {
+            tracing::warn!(%leftover, "a key source holds files that it does not read; see `consigner keys import`");
+        }
         // An empty source is no failure: keys may be added later.
         for (source, error) in
             gathered.failures().filter(|(_, error)| !matches!(error, SourceError::NoKeystores { .. }))
