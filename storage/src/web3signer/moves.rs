@@ -140,6 +140,13 @@ pub enum Way {
 /// The recorded moves. Fails if the role lacks a right that moving this way needs.
 pub async fn known(db: &Web3SignerDb, way: Way) -> Result<BTreeMap<PublicKey, Move>, Web3SignerError> {
     step(db, async |transaction: &Transaction<'_>| {
+        if read::value(transaction, "the session's mode", "SELECT current_setting('transaction_read_only')::bool").await? {
+            return Err(Web3SignerError::permanent(
+                "a move writes to the database, but this session is read-only: use another role, or switch \
+                 default_transaction_read_only off",
+            ));
+        }
+
         let lacking = transaction.query_opt(MISSING_GRANTS, &[&(way == Way::Back), &CREATE]).await;
         if let Some(row) = lacking.map_err(reading("the rights of the role"))? {
             let text = |index| row.try_get::<_, &str>(index).map_err(reading("the rights of the role"));
@@ -276,6 +283,17 @@ pub async fn switch_on(
         let switch_on = "UPDATE validators SET enabled = true WHERE id = ANY($1)";
         transaction.execute(switch_on, &[&ids]).await.map_err(failed("switching validators on"))?;
         downtimes(&rows)
+    })
+    .await
+}
+
+/// Lets Web3Signer sign only above `signed`, without switching any validator on or off.
+pub async fn merge(db: &Web3SignerDb, signed: &Interchange) -> Result<(), Web3SignerError> {
+    let keys: Vec<PublicKey> = signed.validators().keys().copied().collect();
+    step(db, async |transaction: &Transaction<'_>| {
+        lock(transaction, &keys).await?;
+        same_chain(transaction, signed.genesis_validators_root()).await?;
+        raise(transaction, &signed.reduce()).await
     })
     .await
 }
