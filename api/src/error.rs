@@ -15,7 +15,7 @@ use consigner_net::{BodyError, HostProblem};
 use consigner_raft::{AuthorizeError, InitialiseError, MembershipError, MembershipRefusal, ProposeError, Unavailable};
 use consigner_rules::command::Rejection;
 use consigner_rules::interchange::InterchangeError;
-use consigner_rules::{ParseError, PublicKey, Root, Violation};
+use consigner_rules::{Network, ParseError, PublicKey, Root, Violation};
 use http::header::{CONNECTION, LOCATION, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::{HeaderValue, StatusCode};
 use serde_json::{Value, json};
@@ -55,7 +55,9 @@ pub(crate) enum ApiError {
     #[error("{violation}")]
     Refused { violation: Violation, log_index: Option<u64> },
     #[error(
-        "the request is for another chain: its genesis_validators_root is {got}, this cluster signs for {expected}"
+        "the request is for another chain: its genesis_validators_root is {}, this cluster signs for {}",
+        Network::describe_root(got),
+        Network::describe_root(expected)
     )]
     OtherChain { expected: Root, got: Root },
     /// The text names this node's cluster.
