@@ -1,18 +1,20 @@
 //! Reads interchange files (EIP-3076): one, several, or a directory with one for each key.
 
 use crate::exit::{CommandError, CommandResult, failed, usage};
-use consigner_base::error::Context as _;
+use crate::output;
+use consigner_base::format::BinaryFormat;
 use consigner_base::{file, text};
-use consigner_keys::source::looks_like_keystore;
+use consigner_keys::source::{looks_like_history, looks_like_keystore};
 use consigner_rules::interchange::{FILE_BYTES_MAX, Interchange};
 use serde::de::IgnoredAny;
+use std::io;
 use std::path::{Path, PathBuf};
 
 /// Also ends a loop of symbolic links.
 const DEPTH_MAX: usize = 4;
 
-/// Part of a field name that every interchange has.
-const FORMAT_FIELD: &str = "interchange_format";
+/// Words in the names of files that clients leave empty, or compress.
+const OTHER_NAMES: &[&str] = &["lock", "journal", "wal", "shm", "log", "pass", "password"];
 
 /// Merges these files and directories into one interchange.
 ///
@@ -62,29 +64,67 @@ fn files_of(path: &Path, depth: usize) -> CommandResult<Vec<PathBuf>> {
 
 /// Reads one file. `None`: it was only found in a directory, and is clearly something else.
 fn read_history(path: &Path, is_named: bool) -> CommandResult<Option<Interchange>> {
-    // This includes `history.json.txt` and `history.json.gz`.
-    let is_expected =
-        is_named || path.file_name().unwrap_or_default().to_string_lossy().to_lowercase().contains(".json");
-    // Opening a pipe would block, and a client's own database may be larger than any history.
-    let is_other = |metadata: std::fs::Metadata| !metadata.is_file() || metadata.len() > FILE_BYTES_MAX as u64;
-    if !is_expected && path.metadata().is_ok_and(is_other) {
+    if !is_named && !may_be_history(path).map_err(|error| unreadable(path, error))? {
         return Ok(None);
     }
-    let bytes = file::read(path, FILE_BYTES_MAX as u64).map_err(|error| unreadable(path, error))?;
-    let text = match text::decode(&bytes) {
-        Ok(text) if is_expected || text.contains(FORMAT_FIELD) => text,
-        Err(error) if is_expected || bytes.windows(FORMAT_FIELD.len()).any(|part| part == FORMAT_FIELD.as_bytes()) => {
-            return Err(unreadable(path, error));
-        }
-        Ok(_) | Err(_) => return Ok(None),
-    };
+
+    let way_out = if is_named { "" } else { "; to go on without this file, move it out of the directory" };
+    let text =
+        text::read(path, FILE_BYTES_MAX as u64).map_err(|error| unreadable(path, format!("{error}{way_out}")))?;
     let parsed = Interchange::parse(text.as_bytes());
-    if parsed.is_err() && !is_named && belongs_to_keys(&text) {
+    if parsed.is_err() && belongs_to_keys(&text) {
+        if is_named {
+            let path = path.display();
+            return Err(failed(format!(
+                "{path} is a keystore or deposit data: name the history that the old signer exported"
+            )));
+        }
         return Ok(None);
     }
-    let context =
-        || format!("{} is no history (EIP-3076) that can be used; mend it, or export it again", path.display());
-    Ok(Some(parsed.with_context(context)?))
+
+    parsed.map(Some).map_err(|error| {
+        let path = path.display();
+        failed(format!(
+            "{path} is no history (EIP-3076) that can be used: {error}; correct it or export it again{way_out}"
+        ))
+    })
+}
+
+/// Whether a file that was found in a directory may be an export, even a failed or packed one.
+fn may_be_history(path: &Path) -> io::Result<bool> {
+    // This includes `history.json.txt`, but not the lock of a keystore.
+    let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
+    if name.contains(".json") && !name.ends_with(".lock") {
+        return Ok(true);
+    }
+    // Opening a pipe would block.
+    if !path.metadata()?.is_file() {
+        return Ok(false);
+    }
+
+    // A client's database may be larger than any history.
+    let bytes = file::read(path, FILE_BYTES_MAX as u64).or_else(|_| file::head(path))?;
+    let format = BinaryFormat::detect(&bytes);
+    let text = text::ascii_of(&bytes);
+    // Teku's database is a YAML file for each validator.
+    if matches!(format, Some(BinaryFormat::Database(_))) || (text.contains("lastSigned") && !looks_like_history(&text))
+    {
+        output::complain(&format!(
+            "warning: left out: {} is a client's own database; if the other files lack its records, export them with \
+             that client",
+            path.display()
+        ));
+        return Ok(false);
+    }
+
+    let text = text.trim_start();
+    if format.is_some() || text.is_empty() {
+        return Ok(!name.split(['.', '-', '_']).any(|word| OTHER_NAMES.contains(&word)));
+    }
+    // An export may have ended before its first field.
+    let is_unfinished =
+        text.starts_with('{') && serde_json::from_str::<IgnoredAny>(text).is_err_and(|error| error.is_eof());
+    Ok(is_unfinished || looks_like_history(text))
 }
 
 /// Whether this is a keystore or deposit data: tools write histories into the folder that holds those.
@@ -94,7 +134,7 @@ fn belongs_to_keys(text: &str) -> bool {
         #[serde(rename = "deposit_data_root")]
         _root: IgnoredAny,
     }
-    (looks_like_keystore(text) && !text.contains(FORMAT_FIELD)) || serde_json::from_str::<Vec<Deposit>>(text).is_ok()
+    (looks_like_keystore(text) && !looks_like_history(text)) || serde_json::from_str::<Vec<Deposit>>(text).is_ok()
 }
 
 fn unreadable(path: &Path, why: impl std::fmt::Display) -> CommandError {
@@ -133,6 +173,8 @@ mod tests {
         write("keystore-m_12381_3600_0_0_0.json", br#"{"crypto": {}, "version": 4}"#);
         write("deposit_data-1.json", br#"[{"deposit_data_root": "00"}]"#);
         write("._a.json", b"\0\x05\x16\x07");
+        write("keystore-m_12381_3600_0_0_0.json.lock", b"");
+        write("slashing.sqlite-journal", b"");
         write("password.txt", b"secret");
         write("slashing.sqlite", b"SQLite format 3\0\xff");
         std::fs::create_dir(dir.path().join("newer")).unwrap();
@@ -140,7 +182,10 @@ mod tests {
         assert_eq!(slots(&[dir.path().into()]), Ok(vec![11, 20, 30]));
         assert_eq!(slots(&[dir.path().join("c.json"), dir.path().join("newer")]), Ok(vec![10, 30]));
         let named = slots(&[dir.path().join("keystore-m_12381_3600_0_0_0.json")]).unwrap_err();
-        assert!(named.ends_with("export it again: metadata: missing"), "{named}");
+        assert!(
+            named.ends_with("is a keystore or deposit data: name the history that the old signer exported"),
+            "{named}"
+        );
     }
 
     #[test]
@@ -153,6 +198,12 @@ mod tests {
         std::fs::remove_file(&export).unwrap();
         std::fs::write(&export, [history(7, 2, 20).as_bytes(), b"\xff"].concat()).unwrap();
         assert!(slots(&[dir.path().into()]).unwrap_err().contains("export cannot be read: line 1 is not UTF-8"));
+
+        for (content, cause) in [(&b""[..], "is empty"), (b"\x1f\x8b\x08\0", "unpack it"), (b"{\"meta", "truncated")] {
+            std::fs::write(&export, content).unwrap();
+            let said = slots(&[dir.path().into()]).unwrap_err();
+            assert!(said.contains("/export ") && said.contains(cause), "{said}");
+        }
     }
 
     #[test]
