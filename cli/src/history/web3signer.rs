@@ -186,7 +186,7 @@ async fn import(client: &ClusterClient, found: &SignerRecords) -> Result<Data<Im
         .iter()
         .map(|known| (known.public_key.to_string(), (known.blocks, known.attestations)))
         .collect();
-    for imported in report.data.iter_mut().filter(|imported| imported.status != "error") {
+    for imported in report.data.iter_mut().filter(|imported| imported.status != "error" && !imported.two_signers) {
         let (blocks, attestations) = rows.get(&imported.pubkey).copied().unwrap_or_default();
         imported.message = format!("blocks {blocks}, attestations {attestations}, and low watermarks");
     }

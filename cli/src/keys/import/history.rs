@@ -3,22 +3,27 @@
 use super::importer::Importer;
 use crate::exit::CommandResult;
 use crate::history::read_histories;
-use consigner_api::client::admin;
-use consigner_base::bail;
 use consigner_base::error::Result;
-use consigner_rules::interchange::Interchange;
-use consigner_rules::{HistoryImport, PublicKey, Root};
+use consigner_rules::interchange::{Interchange, Records};
+use consigner_rules::{PublicKey, Root};
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+
+/// The blocks, and the attestations, that are kept for each key. The nodes compare them with what they signed last.
+const RECENT_RECORDS: usize = 64;
+
+/// Keys whose histories are merged in one call.
+const MERGE_BATCH: usize = 1000;
 
 /// An interchange file (EIP-3076), reduced to the records that an import needs.
 #[derive(Debug)]
 pub(crate) struct History {
     genesis_validators_root: Root,
-    by_key: BTreeMap<PublicKey, HistoryImport>,
+    by_key: BTreeMap<PublicKey, Records>,
     /// Validators that the file names without a single record.
     unrecorded: usize,
-    /// Validators whose records prove that two signers ran. Kept here, because the reduced parts no longer show it.
+    /// Validators whose records prove that two signers ran. Kept here, because the reduced parts may not show it.
     two_signers: BTreeSet<PublicKey>,
 }
 
@@ -27,7 +32,7 @@ impl History {
     pub(crate) fn read(paths: &[PathBuf]) -> CommandResult<Self> {
         let interchange = read_histories(paths)?;
         let by_key: BTreeMap<_, _> =
-            interchange.reduce().into_iter().map(|history| (history.public_key, history)).collect();
+            interchange.validators().iter().filter_map(|(key, records)| Some((*key, recent(records)?))).collect();
         let unrecorded = interchange.validators().len() - by_key.len();
         let doubted = interchange.report().into_iter().filter(|report| report.two_signers);
         Ok(Self {
@@ -52,8 +57,11 @@ impl History {
 
     /// The interchange text for these keys. A key that the file does not know has no record in it.
     pub(super) fn of<'k>(&self, public_keys: impl IntoIterator<Item = &'k PublicKey>) -> String {
-        let part = public_keys.into_iter().filter_map(|key| self.by_key.get(key).cloned());
-        Interchange::minimal(self.genesis_validators_root, part).to_json()
+        let mut part = Interchange::new(self.genesis_validators_root);
+        for (key, records) in public_keys.into_iter().filter_map(|key| self.by_key.get_key_value(key)) {
+            part.records_mut(*key).clone_from(records);
+        }
+        part.to_json()
     }
 
     /// Whether the file has a record of a key.
@@ -62,23 +70,52 @@ impl History {
     }
 
     /// Merges the records of keys that are not sent, because the cluster already holds them or they failed to decrypt.
-    pub(super) async fn merge_for(&self, keys: &BTreeSet<PublicKey>, importer: &Importer) -> Result<()> {
-        let keys: Vec<&PublicKey> = keys.iter().filter(|key| self.knows(key)).collect();
-        if keys.is_empty() {
-            return Ok(());
+    /// Returns the keys for which the cluster found proof of two signers.
+    pub(super) async fn merge_for(
+        &self,
+        keys: &BTreeSet<PublicKey>,
+        importer: &Importer,
+    ) -> Result<BTreeSet<PublicKey>> {
+        let keys: Vec<PublicKey> = keys.iter().filter(|key| self.knows(key)).copied().collect();
+        let mut two_signers = BTreeSet::new();
+        for batch in keys.chunks(MERGE_BATCH) {
+            two_signers.extend(importer.merge(&self.of(batch)).await?);
         }
-        let text = self.of(keys);
-        let report = importer.once(async |node, _| admin::import(node, text.clone().into(), false).await).await?;
-        if let Some(line) = report.data.iter().find(|line| line.status == "error") {
-            bail!("the history of {} was not merged: {}", line.pubkey, line.message);
-        }
-        Ok(())
+        Ok(two_signers)
     }
+}
+
+/// The newest records, which have the same maxima as all of them; `None` if there are none.
+fn recent(records: &Records) -> Option<Records> {
+    let mut blocks = records.blocks.clone();
+    blocks.sort_unstable_by_key(|block| Reverse(*block));
+    blocks.dedup();
+    blocks.truncate(RECENT_RECORDS);
+
+    let mut attestations = records.attestations.clone();
+    attestations.sort_unstable_by_key(|vote| Reverse((vote.target_epoch, *vote)));
+    attestations.dedup();
+    attestations.truncate(RECENT_RECORDS);
+    let highest_source = records.attestations.iter().max().filter(|vote| !attestations.contains(vote));
+    attestations.extend(highest_source);
+
+    (blocks.len() + attestations.len() > 0).then_some(Records { blocks, attestations, unusable_roots: 0 })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use consigner_rules::interchange::SignedAttestation;
+
+    #[test]
+    fn the_recent_records_keep_the_highest_source_of_an_old_vote() {
+        let vote = |source_epoch, target_epoch| SignedAttestation { source_epoch, target_epoch, signing_root: None };
+        let attestations = (10..200).map(|target| vote(1, target)).chain([vote(5, 6)]).collect();
+
+        let kept = recent(&Records { attestations, ..Records::default() }).unwrap().attestations;
+        assert_eq!(kept[0], vote(1, 199));
+        assert_eq!(kept[RECENT_RECORDS..], [vote(5, 6)]);
+    }
 
     #[test]
     fn a_part_says_of_its_keys_what_the_whole_says() {

@@ -4,9 +4,10 @@
 use crate::enclave::{Accepted, Doubt, Encryption, Trust};
 use crate::output;
 use consigner_api::client::keyholder::{self, BALANCER_TRIES, Shown};
-use consigner_api::client::{CallError, ClusterClient, RETRY_TIMEOUT, keys, retry};
+use consigner_api::client::{CallError, ClusterClient, RETRY_TIMEOUT, admin, keys, retry};
 use consigner_api::wire::KeyStatus;
-use consigner_base::error::one_line;
+use consigner_base::bail;
+use consigner_base::error::{Error, one_line};
 use consigner_keys::SecretKey;
 use consigner_rules::PublicKey;
 use futures::future::join_all;
@@ -133,6 +134,15 @@ impl Importer {
             keys::import(node, secrets, accepted.recipient(), history, accept, self.justified_epoch).await
         })
         .await
+    }
+
+    /// Merges a history without sending its keys. Returns those for which it proves that two signers ran.
+    pub(in crate::keys) async fn merge(&self, history: &str) -> Result<Vec<PublicKey>, Error> {
+        let report = self.once(async |node, _| admin::import(node, history.to_owned().into(), false).await).await?;
+        if let Some(line) = report.data.iter().find(|line| line.status == "error") {
+            bail!("the history of {} was not merged: {}", line.pubkey, line.message);
+        }
+        Ok(report.data.iter().filter(|line| line.two_signers).filter_map(|line| line.pubkey.parse().ok()).collect())
     }
 
     /// The keys that [`Self::send`] would be refused, with the reasons.

@@ -42,6 +42,8 @@ use tokio::sync::mpsc;
 /// A batch that decrypts slowly is sent anyway, so that less is decrypted again after an interruption.
 const BATCH_AGE_MAX: Duration = Duration::from_secs(5);
 
+const TWO_SIGNERS: &str = "the slashing protection proves that two signers ran with this key: stop the other one";
+
 pub(super) async fn main(mut args: ImportArgs) -> CommandResult {
     harden();
     args.source.take_aws_profile(&mut args.access);
@@ -89,17 +91,18 @@ async fn import(
         report.sources_failed += 1;
         report.add(KeyOutcome::failed(source.to_owned(), None, one_line(error)), args.access.json);
     }
+    let mut doubted = history.map(|history| history.doubted(&args.accept)).unwrap_or_default();
     let mut merged = BTreeSet::new();
     if let Some(history) = history {
         // An import without keys detects a history of another chain.
         importer.send(&[], Some(&history.of([])), &[]).await?;
         merged.extend(candidates.iter().filter_map(|candidate| candidate.public_key).filter(|key| known.contains(key)));
-        history.merge_for(&merged, &importer).await?;
+        let two_signers = history.merge_for(&merged, &importer).await?;
+        doubted.extend(two_signers.into_iter().filter(|key| !args.accept.contains(key)));
     }
     let loading = Loading::new(gathered.candidates, args.source.pool(), Some(fetcher()), move |key: &PublicKey| {
         known.contains(key)
     });
-    let doubted = history.map(|history| history.doubted(&args.accept)).unwrap_or_default();
     let (sender, batches) = mpsc::channel(1);
     let stopped = OnceLock::new();
     let (mut outcomes, sent) = futures::join!(
@@ -140,10 +143,15 @@ async fn merge_unsent(
     unsent: &BTreeSet<PublicKey>,
     outcomes: &mut [KeyOutcome],
 ) {
-    let Err(why) = history.merge_for(unsent, importer).await else { return };
-    let is_unmerged = |key: PublicKey| unsent.contains(&key) && history.knows(&key);
-    for outcome in outcomes.iter_mut().filter(|outcome| outcome.pubkey.is_some_and(is_unmerged)) {
-        outcome.append(&format!("what it has signed was not merged, give the file again: {why}"));
+    let merged = history.merge_for(unsent, importer).await;
+    for outcome in outcomes {
+        let Some(key) = outcome.pubkey.filter(|key| unsent.contains(key) && history.knows(key)) else { continue };
+        let is_told = outcome.message.as_ref().is_some_and(|message| message.contains(TWO_SIGNERS));
+        match &merged {
+            Ok(two_signers) if two_signers.contains(&key) && !is_told => outcome.append(TWO_SIGNERS),
+            Ok(_) => {}
+            Err(why) => outcome.append(&format!("what it has signed was not merged, give the file again: {why}")),
+        }
     }
 }
 
@@ -154,7 +162,6 @@ async fn decrypt_all(
     batches: mpsc::Sender<Vec<OpenedKey>>,
     stopped: &OnceLock<String>,
 ) -> Vec<KeyOutcome> {
-    let rival = "the slashing protection proves that two signers ran with this key: stop the other one";
     let mut progress = Progress::new("imported", "keys", 0);
     let mut unsent = Vec::new();
     let mut batch = Vec::new();
@@ -164,13 +171,13 @@ async fn decrypt_all(
     {
         match opened {
             Ok(key) if doubted.contains(&key.public_key) => {
-                let why = format!("{rival}, then name the key with --accept");
+                let why = format!("{TWO_SIGNERS}, then name the key with --accept");
                 unsent.push(KeyOutcome::failed(key.origin, Some(key.public_key), why));
             }
             Ok(key) => batch.push(key),
             Err(mut outcome) => {
                 if outcome.status == "duplicate" && outcome.pubkey.is_some_and(|key| doubted.contains(&key)) {
-                    outcome.append(rival);
+                    outcome.append(TWO_SIGNERS);
                 }
                 unsent.push(outcome);
             }
