@@ -109,7 +109,7 @@ impl Maxima {
         })
     }
 
-    fn raise(&mut self, key: PublicKey, marks: Marks) {
+    pub(crate) fn raise(&mut self, key: PublicKey, marks: Marks) {
         raised(self.of.entry(key).or_default(), marks);
     }
 }

@@ -1,8 +1,9 @@
 //! `consigner keys hand-back`: validators leave the cluster and sign in Web3Signer again.
 
-use super::report::{ERROR, LEFT, MOVED, MOVES, MoveOutcome, move_all};
+use super::preflight;
+use super::report::{ERROR, LEFT, MOVED, MOVES, MoveOutcome, UNCHANGED, move_all};
 use super::sides::{Sides, SidesArgs, signed_here};
-use super::signers::Signers;
+use super::signers::Verdict;
 use crate::confirm::confirmed;
 use crate::exit::{CommandResult, usage};
 use crate::history::validators;
@@ -10,15 +11,13 @@ use crate::keys::import::BATCH;
 use crate::keys::named::NamedKeys;
 use crate::output;
 use clap::Args;
-use consigner_api::client::{CallError, ClusterClient, RETRY_TIMEOUT, keys, retry};
+use consigner_api::client::{CallError, RETRY_TIMEOUT, keys, retry};
 use consigner_api::wire::Deletion;
-use consigner_base::bail;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_rules::PublicKey;
-use consigner_rules::command::HighWatermark;
 use consigner_rules::interchange::Interchange;
+use consigner_storage::web3signer::Web3SignerError;
 use consigner_storage::web3signer::moves::{self, Way};
-use consigner_storage::web3signer::{SignerRecords, Web3SignerDb, Web3SignerError};
 
 const EXAMPLES: &str = "Examples:
   consigner keys hand-back --dir ./consigner-dev 0x93247f.. \\
@@ -45,73 +44,69 @@ pub(in crate::keys) struct HandBackArgs {
 pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     let named = args.keys.all().map_err(usage)?;
     let SidesArgs { dry_run, yes, .. } = &args.sides;
-    let Sides { database, found, client, cluster, signers } = args.sides.read(Way::Back).await?;
+    let sides = args.sides.read(Way::Back).await?;
     let mut report = args.sides.report();
+
     let mut leaving = Vec::new();
+    let mut arrived = Vec::new();
     for key in named {
-        match MoveOutcome::of_verdict(key, signers.to_web3signer(&key)) {
-            Some(line) => report.add(line),
-            None => leaving.push(key),
+        match sides.signers.to_web3signer(&key) {
+            Verdict::Moves => leaving.push(key),
+            Verdict::Unchanged => arrived.push(key),
+            Verdict::Left(why) => report.add(MoveOutcome::new(key, LEFT, Some(why))),
         }
     }
-    if leaving.is_empty() {
+
+    let checked = preflight::check(&sides, Way::Back, &leaving, &arrived, &mut report).await;
+    let refused = checked.context("nothing was changed")?.refused;
+    leaving.retain(|key| !refused.contains_key(key));
+    refused.into_iter().for_each(|(key, why)| report.add(MoveOutcome::new(key, LEFT, Some(why))));
+    if !leaving.is_empty() {
+        // Deleting no key shows whether this operator may delete.
+        keys::delete(&sides.client, &[]).await.context("nothing was changed")?;
+    }
+
+    if *dry_run {
+        arrived.into_iter().for_each(|key| report.add(MoveOutcome::new(key, UNCHANGED, None)));
+        leaving.into_iter().for_each(|key| report.add(MoveOutcome::new(key, MOVES, None)));
         return Ok(report.end());
     }
-    report.warn_of_doubled(&signers, &leaving);
-    check(&client, &leaving, &found).await.context("nothing was changed")?;
-    if *dry_run {
-        leaving.into_iter().for_each(|key| report.add(MoveOutcome::new(key, MOVES, None)));
-    } else {
+    if !leaving.is_empty() {
         let question = format!(
             "{} leave the cluster, are without a signer for about a second, and sign in Web3Signer then.",
             validators(&leaving)
         );
         confirmed(*yes, &question)?;
-        let move_or_report = async |batch: &[PublicKey]| match move_batch(&database, &client, &cluster, &signers, batch)
-            .await
-        {
-            Ok(lines) => lines,
-            Err((status, why)) => batch.iter().map(|key| MoveOutcome::new(*key, status, Some(why.clone()))).collect(),
-        };
-        move_all(&mut report, &leaving, |key| *key, move_or_report).await;
-        if report.count(MOVED) > 0 {
-            output::complain("Web3Signer signs with these keys once every instance has their keystores: POST /reload");
-        }
+    }
+
+    for batch in arrived.chunks(BATCH) {
+        merge(&sides, batch).await.context("Web3Signer may sign without the cluster's history, repeat the command")?;
+        batch.iter().for_each(|key| report.add(MoveOutcome::new(*key, UNCHANGED, None)));
+    }
+
+    let move_or_report = async |batch: &[PublicKey]| match move_batch(&sides, batch).await {
+        Ok(lines) => lines,
+        Err((status, why)) => batch.iter().map(|key| MoveOutcome::new(*key, status, Some(why.clone()))).collect(),
+    };
+    move_all(&mut report, &leaving, |key| *key, move_or_report).await;
+    if report.count(MOVED) > 0 {
+        output::complain("Web3Signer signs with these keys once every instance has their keystores: POST /reload");
     }
     Ok(report.end())
 }
 
-/// Checks that Web3Signer would sign with these keys, before the cluster stops signing.
-async fn check(client: &ClusterClient, keys: &[PublicKey], found: &SignerRecords) -> Result<()> {
-    for batch in keys.chunks(BATCH) {
-        let signed = signed_here(client, batch, found.genesis_validators_root).await?;
-        if let Some(limit) = found.high_watermark.filter(|limit| is_stopped(&signed, *limit)) {
-            bail!(
-                "Web3Signer's database has a high watermark (epoch {}, slot {}) at or below what these validators have \
-                 signed, and would sign nothing: remove it there (`watermark-repair --remove-high-watermark=true`)",
-                limit.epoch,
-                limit.slot
-            );
-        }
-    }
-    Ok(())
-}
-
-fn is_stopped(signed: &Interchange, limit: HighWatermark) -> bool {
-    signed.reduce().iter().any(|history| {
-        history.block.is_some_and(|block| block.slot >= limit.slot)
-            || history.attestation.is_some_and(|votes| votes.max_target_epoch >= limit.epoch)
-    })
+/// Gives Web3Signer the history of keys that left the cluster earlier, perhaps without it.
+async fn merge(sides: &Sides, keys: &[PublicKey]) -> Result<()> {
+    let signed = signed_here(&sides.client, keys, None).await?;
+    Ok(retry(RETRY_TIMEOUT, Web3SignerError::may_pass, || moves::merge(&sides.database, &signed)).await?)
 }
 
 /// Moves one batch. The error is the status and message that apply to all its keys.
 async fn move_batch(
-    database: &Web3SignerDb,
-    client: &ClusterClient,
-    cluster: &str,
-    signers: &Signers,
+    sides: &Sides,
     keys: &[PublicKey],
 ) -> std::result::Result<Vec<MoveOutcome>, (&'static str, String)> {
+    let Sides { database, client, cluster, signers, .. } = sides;
     let held: Vec<PublicKey> = keys.iter().filter(|key| signers.is_held(key)).copied().collect();
     let refused = |why| (LEFT, format!("it stays as it is, because it could not be handed over: {why}"));
     // Keys that left the cluster earlier are already recorded in the database.

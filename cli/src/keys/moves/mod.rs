@@ -6,9 +6,10 @@
 //! hand-back: delete in the cluster, get the history -> write it to Web3Signer's database, enable there
 //! ```
 //! Each step can be repeated, and the database records which validators are between two steps, so an interrupted
-//! command continues when it is run again.
+//! command continues when it is run again. A key that is at its destination already still gets its history.
 
 mod hand_back;
+mod preflight;
 mod report;
 mod sides;
 mod signers;

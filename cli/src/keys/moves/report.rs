@@ -1,9 +1,8 @@
 //! Moves keys batch by batch, and reports what happened to each.
 
-use super::signers::{Signers, Verdict};
+use super::signers::Verdict;
 use crate::enclave::Encryption;
 use crate::exit::Exit;
-use crate::history::validators;
 use crate::keys::import::BATCH;
 use crate::output;
 use consigner_rules::PublicKey;
@@ -12,7 +11,7 @@ use std::time::Duration;
 
 /// The key now signs on the target side.
 pub(super) const MOVED: &str = "moved";
-/// The key signed there already.
+/// The key signed there already; its history was merged.
 pub(super) const UNCHANGED: &str = "unchanged";
 /// The key would move, but this is a dry run.
 pub(super) const MOVES: &str = "moves";
@@ -78,18 +77,6 @@ impl MoveReport {
     pub(super) fn warn(&mut self, warning: String) {
         output::complain(&format!("WARNING: {warning}"));
         self.warnings.push(warning);
-    }
-
-    /// Warns of keys that both sides may sign with.
-    pub(super) fn warn_of_doubled(&mut self, signers: &Signers, keys: &[PublicKey]) {
-        let doubled: Vec<PublicKey> = keys.iter().filter(|key| signers.is_doubled(key)).copied().collect();
-        if !doubled.is_empty() {
-            self.warn(format!(
-                "{} CAN SIGN IN BOTH PLACES NOW, which costs money for ever: the cluster holds them, and Web3Signer has \
-                 them switched on. Going on ends that",
-                validators(&doubled)
-            ));
-        }
     }
 
     /// Records an outcome, and prints it at once unless JSON follows.

@@ -11,8 +11,9 @@ use consigner_api::client::{ClusterClient, keys};
 use consigner_base::bail;
 use consigner_base::error::Result;
 use consigner_rules::interchange::Interchange;
-use consigner_rules::{PublicKey, Root};
+use consigner_rules::{Network, PublicKey, Root};
 use consigner_storage::web3signer::{self, SignerRecords, Web3SignerDb, moves, moves::Way};
+use std::sync::Arc;
 
 /// The flags that `take-over` and `hand-back` share.
 #[derive(Debug, Args)]
@@ -36,7 +37,15 @@ pub(super) struct Sides {
     pub(super) client: ClusterClient,
     /// The cluster's instance id.
     pub(super) cluster: String,
-    pub(super) signers: Signers,
+    pub(super) signers: Arc<Signers>,
+}
+
+impl Sides {
+    /// Web3Signer's history of these keys, as it was before anything moved.
+    pub(super) fn signed_there(&self, keys: &[PublicKey], root: Root) -> Interchange {
+        let theirs = self.found.validators.iter().filter(|validator| keys.contains(&validator.public_key));
+        Interchange::minimal(root, theirs.filter_map(|validator| validator.history.clone()))
+    }
 }
 
 impl SidesArgs {
@@ -48,7 +57,7 @@ impl SidesArgs {
         let held = keys::list(&client).await?;
         let cluster = client.instance().unwrap_or_default().to_owned();
         let signers = Signers::new(&found, moves, held.iter().map(|entry| entry.pubkey).collect(), cluster.clone());
-        Ok(Sides { database, found, client, cluster, signers })
+        Ok(Sides { database, found, client, cluster, signers: Arc::new(signers) })
     }
 
     pub(super) fn report(&self) -> MoveReport {
@@ -68,7 +77,11 @@ pub(super) async fn signed_here(
     let signed = Interchange::parse(text)?;
     let ours = signed.genesis_validators_root();
     if let Some(theirs) = chain.filter(|theirs| theirs != ours) {
-        bail!("the cluster signs for the chain {ours}, Web3Signer's database is of the chain {theirs}");
+        bail!(
+            "the cluster signs for the chain {}, Web3Signer's database is of the chain {}: check --web3signer-db",
+            Network::describe_root(ours),
+            Network::describe_root(&theirs)
+        );
     }
     Ok(signed)
 }

@@ -27,7 +27,7 @@ pub(super) struct Signers {
 pub(super) enum Verdict {
     /// The key moves, or its interrupted move continues.
     Moves,
-    /// The key already signs on the target side.
+    /// The key already signs on the target side, which may still lack its history.
     Unchanged,
     /// The key is left alone; holds the reason and what to do.
     Left(String),
@@ -46,7 +46,7 @@ impl Signers {
 
     /// Decides about a key that is to sign in the cluster.
     pub(super) fn to_cluster(&self, key: &PublicKey) -> Verdict {
-        if let Some(why) = self.moves_elsewhere(key) {
+        if let Some(why) = self.moves_elsewhere(key).or_else(|| self.unreadable_row(key)) {
             return Verdict::Left(why);
         }
         let is_held = self.here.contains(key);
@@ -60,20 +60,17 @@ impl Signers {
                  keys import`"
                     .to_owned(),
             ),
-            None => match self.unreadable.iter().find(|why| why.contains(&key.to_string())) {
-                Some(why) => Verdict::Left(format!("its row in Web3Signer's database is not understood: {why}")),
-                None if is_held => Verdict::Unchanged,
-                None => Verdict::Left(
-                    "Web3Signer's database does not know it; if nobody else has it, `consigner keys import` brings it"
-                        .to_owned(),
-                ),
-            },
+            None if is_held => Verdict::Unchanged,
+            None => Verdict::Left(
+                "Web3Signer's database does not know it; if nobody else has it, `consigner keys import` brings it"
+                    .to_owned(),
+            ),
         }
     }
 
     /// Decides about a key that is to sign in Web3Signer.
     pub(super) fn to_web3signer(&self, key: &PublicKey) -> Verdict {
-        if let Some(why) = self.moves_elsewhere(key) {
+        if let Some(why) = self.moves_elsewhere(key).or_else(|| self.unreadable_row(key)) {
             return Verdict::Left(why);
         }
         let arrives_for = self.moves.get(key).map_or(0, |known| known.import_arrives_for.as_millis().div_ceil(1000));
@@ -109,6 +106,16 @@ impl Signers {
     /// Whether both sides may sign with the key now.
     pub(super) fn is_doubled(&self, key: &PublicKey) -> bool {
         self.is_held(key) && self.is_there(key)
+    }
+
+    /// The cluster's keys that Web3Signer's database knows too.
+    pub(super) fn held_and_known(&self) -> impl Iterator<Item = PublicKey> {
+        self.here.iter().copied().filter(|key| self.there.contains_key(key))
+    }
+
+    fn unreadable_row(&self, key: &PublicKey) -> Option<String> {
+        let why = self.unreadable.iter().find(|why| why.contains(&key.to_string()))?;
+        Some(format!("its row in Web3Signer's database is not understood, correct it there: {why}"))
     }
 
     fn is_moving(&self, key: &PublicKey) -> bool {
@@ -191,6 +198,7 @@ mod tests {
         let mut unclear = signers(None, None, true);
         unclear.unreadable.push(format!("validator {KEY}: slot is x"));
         assert!(is_left(&unclear.to_cluster(&KEY)), "Web3Signer may sign with it");
+        assert!(is_left(&unclear.to_web3signer(&KEY)), "or may not");
     }
 
     #[test]

@@ -1,7 +1,8 @@
 //! `consigner keys take-over`: validators leave Web3Signer and sign in the cluster.
 
-use super::report::{ERROR, LEFT, MOVES, MoveOutcome, MoveReport, move_all};
-use super::sides::{Sides, SidesArgs, signed_here};
+use super::preflight::{self, Preflight};
+use super::report::{ERROR, LEFT, MOVES, MoveOutcome, MoveReport, UNCHANGED, move_all};
+use super::sides::{Sides, SidesArgs};
 use super::signers::{Signers, Verdict};
 use super::transfer::{REFUSED, Transfer};
 use crate::confirm::confirmed;
@@ -13,18 +14,14 @@ use crate::keys::import::{BATCH, Importer, OpenedKey, SourceArgs, open_next};
 use crate::output;
 use crate::progress::Progress;
 use clap::Args;
-use consigner_api::client::ClusterClient;
 use consigner_api::wire::KeyStatus;
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_keys::DecryptPool;
 use consigner_keys::source::{Loading, LoosePermissions, fetcher};
-use consigner_node::config::SourceConfig;
-use consigner_node::source;
-use consigner_rules::interchange::Interchange;
-use consigner_rules::{PublicKey, Root};
+use consigner_node::source::{self, Gathered};
+use consigner_rules::PublicKey;
 use consigner_storage::web3signer::SignerRecords;
 use consigner_storage::web3signer::moves::Way;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A database in use has an attestation within this many epochs: about an hour on mainnet.
@@ -68,86 +65,91 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     args.source.take_aws_profile(&mut args.sides.access);
     let config = args.source.config().map_err(usage)?;
     let SidesArgs { dry_run, yes, .. } = &args.sides;
-    let Sides { database, found, client, cluster, signers } = args.sides.read(Way::Over).await?;
-    let mut importer = Importer::new(&client, args.enclave.trust(&args.sides.access)?, args.justified_epoch);
+    let sides = args.sides.read(Way::Over).await?;
+    let Sides { database, found, client, cluster, signers } = &sides;
+    let mut importer = Importer::new(client, args.enclave.trust(&args.sides.access)?, args.justified_epoch);
     importer.survey().await.context("nothing was changed")?;
-    let signers = Arc::new(signers);
     let mut report = args.sides.report();
-    doubts(&found, AGE_MAX).into_iter().for_each(|doubt| report.warn(doubt));
-    if found.other_sessions == 0 {
-        let why = "nobody else is connected to this database: a Web3Signer that runs uses another one and signs on";
-        report.warn(why.to_owned());
-    }
+    doubts(found, AGE_MAX).into_iter().for_each(|doubt| report.warn(doubt));
+
     // Decrypt before anything is disabled: a key that fails to decrypt could not be imported afterwards.
-    let (mut ready, lines) = open(&config, args.source.pool(), &signers).await;
-    lines.into_iter().for_each(|line| report.add(line));
+    let gathered = source::gather(&config, LoosePermissions::Warn).await;
+    gathered.leftovers.iter().for_each(|leftover| report.warn(leftover.to_string()));
+    let (mut ready, lines) = open(gathered, args.source.pool(), signers).await;
+    let (mut unchanged, left): (Vec<_>, Vec<_>) = lines.into_iter().partition(|line| line.status == UNCHANGED);
+    left.into_iter().for_each(|line| report.add(line));
     // Keys of an interrupted move come first: they may be without a signer.
     ready.sort_by_key(|ready| signers.is_there(&ready.public_key));
-    let keys: Vec<PublicKey> = ready.iter().map(|ready| ready.public_key).collect();
-    report.warn_of_doubled(&signers, &keys);
-    let (root, refused) =
-        refused(&client, &importer, &found, &keys, &args.accept).await.context("nothing was changed")?;
+
+    let mut keys: Vec<PublicKey> = ready.iter().map(|ready| ready.public_key).collect();
+    let checked = check(&sides, &importer, &keys, &args.accept, &mut report).await;
+    let Preflight { root, refused, behind } = checked.context("nothing was changed")?;
+    keys.retain(|key| !refused.contains_key(key));
     ready.retain(|ready| !refused.contains_key(&ready.public_key));
-    let keys: Vec<PublicKey> = ready.iter().map(|ready| ready.public_key).collect();
-    for (key, why) in refused {
-        report.add(if signers.is_held(&key) || signers.is_there(&key) {
-            MoveOutcome::new(key, LEFT, Some(format!("it stays as it is, because the cluster refuses it: {why}")))
-        } else {
-            // Left over from an interrupted move.
-            MoveOutcome::new(key, ERROR, Some(format!("{REFUSED}: {why}")))
-        });
-    }
-    report.warn_of_rest(&found, &keys);
-    if let Some(limit) = found.high_watermark {
-        report.warn(format!(
-            "Web3Signer's high watermark (epoch {}, slot {}) stays behind; if it is meant for these validators, set it here: \
-             consigner history watermark set-high",
-            limit.epoch, limit.slot
-        ));
-    }
-    if *dry_run {
-        keys.into_iter().for_each(|key| report.add(MoveOutcome::new(key, MOVES, None)));
-    } else if !keys.is_empty() {
+    unchanged.retain(|line| line.pubkey.is_none_or(|key| !refused.contains_key(&key)));
+    refused.into_iter().for_each(|(key, why)| report.add(refusal(signers, key, &why)));
+    report.warn_of_rest(found, &keys);
+
+    if !*dry_run && !keys.is_empty() {
         let question = format!(
             "{} leave Web3Signer, are without a signer for about a second, and sign in the cluster then. Every \
              Web3Signer that has these keys must use this database.",
             validators(&keys)
         );
         confirmed(*yes, &question)?;
-        let transfer =
-            Transfer { database: &database, importer: &importer, cluster: &cluster, root, accept: &args.accept };
+    }
+
+    if *dry_run {
+        keys.into_iter().for_each(|key| report.add(MoveOutcome::new(key, MOVES, None)));
+    } else {
+        for batch in behind.chunks(BATCH) {
+            let merged = importer.merge(&sides.signed_there(batch, root).to_json()).await;
+            merged.context("the cluster signs without Web3Signer's history, repeat the command")?;
+        }
+
+        let transfer = Transfer { database, importer: &importer, cluster, root, accept: &args.accept };
         let name = |ready: &OpenedKey| ready.public_key;
         move_all(&mut report, &ready, name, async |batch: &[OpenedKey]| transfer.batch(batch).await).await;
         report.encryption = importer.encryption();
     }
+
+    unchanged.into_iter().for_each(|line| report.add(line));
     if report.data.is_empty() {
         output::complain(&format!("no key found in {}", args.source.places().join(", ")));
     }
     Ok(report.end())
 }
 
-/// Returns the chain of both sides and the keys that the cluster would refuse, before any key is switched off.
-async fn refused(
-    client: &ClusterClient,
+/// Runs the preflight, and adds the keys and histories that the cluster would refuse.
+async fn check(
+    sides: &Sides,
     importer: &Importer,
-    found: &SignerRecords,
-    keys: &[PublicKey],
+    moving: &[PublicKey],
     accept: &[PublicKey],
-) -> Result<(Root, BTreeMap<PublicKey, String>)> {
-    let mut root = found.genesis_validators_root;
-    let mut refused = BTreeMap::new();
-    for batch in keys.chunks(BATCH) {
-        let ours = *signed_here(client, batch, found.genesis_validators_root).await?.genesis_validators_root();
-        let theirs = found.validators.iter().filter(|validator| batch.contains(&validator.public_key));
-        let history = Interchange::minimal(*root.get_or_insert(ours), theirs.filter_map(|one| one.history.clone()));
-        let history = history.to_json();
-        let objections = importer.objections(batch, &history, accept).await;
-        for KeyStatus { pubkey, message, .. } in objections? {
+    report: &mut MoveReport,
+) -> Result<Preflight> {
+    // These sign here, so they need their history whether or not their keystores were found.
+    let arrived: Vec<PublicKey> = sides.signers.held_and_known().filter(|key| !moving.contains(key)).collect();
+    let mut checked = preflight::check(sides, Way::Over, moving, &arrived, report).await?;
+
+    for batch in [moving, &checked.behind].concat().chunks(BATCH) {
+        let history = sides.signed_there(batch, checked.root).to_json();
+        for KeyStatus { pubkey, message, .. } in importer.objections(batch, &history, accept).await? {
             let key = pubkey.and_then(|key| key.parse().ok()).context("the cluster refuses a key without naming it")?;
-            refused.insert(key, message.unwrap_or_default());
+            checked.refused.insert(key, message.unwrap_or_default());
         }
     }
-    Ok((root.unwrap_or(Root([0; 32])), refused))
+    checked.behind.retain(|key| !checked.refused.contains_key(key));
+    Ok(checked)
+}
+
+fn refusal(signers: &Signers, key: PublicKey, why: &str) -> MoveOutcome {
+    if signers.is_held(&key) || signers.is_there(&key) {
+        MoveOutcome::new(key, LEFT, Some(format!("it stays as it is, because the cluster refuses it: {why}")))
+    } else {
+        // Left over from an interrupted move.
+        MoveOutcome::new(key, ERROR, Some(format!("{REFUSED}: {why}")))
+    }
 }
 
 impl MoveReport {
@@ -163,8 +165,7 @@ impl MoveReport {
 }
 
 /// Decrypts the keys that move, and returns the outcomes of all others.
-async fn open(config: &SourceConfig, pool: DecryptPool, signers: &Arc<Signers>) -> (Vec<OpenedKey>, Vec<MoveOutcome>) {
-    let gathered = source::gather(config, LoosePermissions::Warn).await;
+async fn open(gathered: Gathered, pool: DecryptPool, signers: &Arc<Signers>) -> (Vec<OpenedKey>, Vec<MoveOutcome>) {
     let failed = |pubkey, origin: &str, why: &str| {
         let message = Some(format!("{origin}: {why}"));
         MoveOutcome { pubkey, status: LEFT, message, seconds_without_signer: None }

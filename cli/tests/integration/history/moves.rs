@@ -255,4 +255,31 @@ async fn validators_move_over_and_back_through_kills_and_nobody_signs_twice() {
     assert!(here.is_superset(&site.all(step + 1)));
     let both: Vec<_> = site.signed_there().intersection(&here).copied().collect();
     assert!(both.is_empty(), "signed in both places: {both:?}");
+
+    keys_that_do_not_move_get_their_history(&site, step + 2, &take_over, &hand_back).await;
+}
+
+/// Starts with all keys in the cluster. They are then switched on and off in Web3Signer by hand.
+async fn keys_that_do_not_move_get_their_history(site: &Arc<Site>, step: u64, take_over: &[&str], hand_back: &[&str]) {
+    let enable = |is_on: bool| site.postgres.sql(DATABASE, &format!("UPDATE validators SET enabled = {is_on}"));
+    let target = site.target(step);
+    enable(true);
+    site.postgres.sql(DATABASE, &format!("CALL attest({}, {target}, {THEIRS})", target - 1));
+    enable(false);
+
+    let (code, said) = site.run("take-over", take_over);
+    assert!(code == 0 && said.contains("5 unchanged"), "{code} {said}");
+    assert!(site.attest(step).await.is_empty(), "Web3Signer has voted in this epoch");
+
+    assert_eq!(site.attest(step + 1).await, site.all(step + 1));
+    let mut delete = consigner();
+    delete.args(["keys", "delete", "--dir", &site.dir]).args(site.keys.iter().map(ToString::to_string));
+    delete.arg("--slashing-protection-out").arg(Path::new(&site.dir).join("deleted.json"));
+    assert!(delete.output().unwrap().status.success());
+    enable(true);
+
+    let (code, said) = site.run("hand-back", hand_back);
+    assert!(code == 0 && said.contains("5 unchanged"), "{code} {said}");
+    site.attest(step + 1).await;
+    assert!(site.signed_there().is_disjoint(&site.all(step + 1)), "the cluster has voted in this epoch");
 }
