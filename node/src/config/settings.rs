@@ -33,6 +33,8 @@ pub struct Settings {
     pub warnings: Vec<String>,
     /// Secrets of Web3Signer's options; no key holds one.
     pub logins: Logins,
+    /// Whether Web3Signer's options name a slashing database, which holds the histories of the sources' keys.
+    pub has_slashing_database: bool,
     /// Where systemd has put the credentials of this service.
     pub credentials_dir: Option<PathBuf>,
 }

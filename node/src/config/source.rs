@@ -29,6 +29,8 @@ pub struct SourceConfig {
     pub poll_interval: Duration,
     /// Whether to accept key files that other users can read.
     pub allow_loose_permissions: bool,
+    /// Whether a key waits until the cluster has its history, because another signer is known to have had it.
+    pub awaits_history: bool,
 }
 
 impl SourceConfig {
@@ -80,6 +82,7 @@ impl Resolver<'_> {
             vault_kv: self.vault_kv(),
             poll_interval: self.duration("keys.source.poll-interval"),
             allow_loose_permissions: self.switch("keys.source.allow-loose-permissions"),
+            awaits_history: self.settings.has_slashing_database,
         }
     }
 

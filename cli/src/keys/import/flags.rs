@@ -196,6 +196,7 @@ impl SourceArgs {
             vault_kv: self.vault.config()?,
             poll_interval: Duration::MAX,
             allow_loose_permissions: false,
+            awaits_history: false,
         };
         if config.is_empty() {
             let flags = "--from, --web3signer-config, --aws-secrets, --azure-vault, --gcp-secrets or --vault-kv";

@@ -49,7 +49,7 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
         let init = step(&notes, "consigner cluster init");
         eventually("a cluster", || (output(&init).0 == 0).then_some(()));
         let read = || std::fs::read_to_string(&log).unwrap();
-        let warning = "consigner history import --web3signer-db postgres://USER@db:5432/w3s";
+        let warning = "consigner keys take-over --web3signer-db postgres://USER@db:5432/w3s";
         assert!(yaml.contains(warning), "{yaml}");
         eventually("the warning", || (hosts != "*" || read().contains(warning)).then_some(()));
         assert!(![yaml, notes, read()].concat().contains(PASSWORD));

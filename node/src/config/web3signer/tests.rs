@@ -180,7 +180,7 @@ fn the_database_is_named_with_its_import_and_without_its_password() {
         let settings = site.settings(&line, &[]);
         assert_eq!(settings.problems, []);
         assert!(
-            settings.warnings[0].contains(&format!("history import --web3signer-db postgres://me@{shown}`")),
+            settings.warnings[0].contains(&format!("keys take-over --web3signer-db postgres://me@{shown}`")),
             "{url}"
         );
         assert!(!format!("{settings:?} {:?}", site.line(&line)).contains(PASSWORD), "{url}");

@@ -152,12 +152,12 @@ impl<'s> Translation<'s> {
     }
 
     fn database(&mut self, given: &Given) {
+        self.settings.has_slashing_database = true;
         let url = import_url(self.given).unwrap_or_default();
         let what = format!(
-            "THE HISTORY IN THIS DATABASE IS NOT READ, and nothing here stops a Web3Signer that uses it. Before a \
-             validator client signs here, stop every such Web3Signer for good and run `consigner history import \
-             --web3signer-db {url}`; then leave this option out. Until then keys are protected only by the clock, \
-             and those that were disabled in the database sign too (docs/MIGRATION.md)"
+            "THE HISTORY IN THIS DATABASE IS NOT READ, and nothing here stops a Web3Signer that uses it, so its keys \
+             do not sign here yet. Move them with `consigner keys take-over --web3signer-db {url}`, then leave this \
+             option out (docs/MIGRATION.md)"
         );
         self.warn(given, &what);
     }

@@ -81,6 +81,7 @@ mod tests {
             vault_kv: None,
             poll_interval: std::time::Duration::MAX,
             allow_loose_permissions: false,
+            awaits_history: false,
         };
         let said =
             |limit: u64| of_sources(&sources, &MemoryLimit { limit: limit << 20, in_use: 0, source: "max".into() });

@@ -63,7 +63,9 @@ impl Sources {
         }
         let known = {
             let sources = self.clone();
-            move |public_key: &PublicKey| sources.is_held(public_key) || sources.was_deleted(public_key)
+            move |public_key: &PublicKey| {
+                sources.is_held(public_key) || sources.was_deleted(public_key) || sources.awaits_history(public_key)
+            }
         };
         let mut loading = Loading::new(gathered.candidates, self.decrypt.clone(), Some(fetcher()), known);
         let mut batch: Vec<Ready> = Vec::new();
@@ -96,6 +98,13 @@ impl Sources {
                     let why = "it was deleted from the cluster and may sign elsewhere; `consigner keys import` brings it back";
                     tracing::info!(validator = %known, origin, why, "a key of a source is left alone");
                 }
+            }
+            // Skipped, although it is neither held nor deleted.
+            (Outcome::Known, _) if self.config.awaits_history => {
+                let why = "its history is still in Web3Signer's database: move both with `consigner keys take-over`; \
+                           once all have moved, remove --slashing-protection-db-url";
+                summary.key_failed(&origin, why, true);
+                return None;
             }
             (Outcome::Secret(secret), _) => {
                 let public_key = public_key.unwrap_or_else(|| secret.public_key());
@@ -161,6 +170,10 @@ impl Sources {
             audit::Event { log_index: result.log_index, ..event.about(Some(&result.public_key)) }
         });
         self.audit.record_outcomes(events).await
+    }
+
+    fn awaits_history(&self, public_key: &PublicKey) -> bool {
+        self.config.awaits_history && self.cluster.read(|state| state.validator(public_key).is_none())
     }
 
     fn was_deleted(&self, public_key: &PublicKey) -> bool {
