@@ -1,6 +1,8 @@
 //! `consigner config from-web3signer`: converts Web3Signer's configuration into a first node's, and creates the
 //! additional files that it needs.
 
+mod source_flags;
+
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
@@ -15,6 +17,7 @@ use consigner_node::config::{self, Origin, Settings, values};
 use consigner_node::files;
 use consigner_node::serve::preflight;
 use consigner_node::user::User;
+use source_flags::source_flags;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -66,7 +69,8 @@ struct Node {
     admin: SocketAddr,
     /// The address for validator clients on this machine.
     api: SocketAddr,
-    database: Option<String>,
+    /// The flags of `keys take-over`, if Web3Signer has a slashing database.
+    take_over: Option<String>,
 }
 
 fn unwritten(path: &Path) -> impl FnOnce() -> String {
@@ -132,7 +136,13 @@ fn loopback(port: u16) -> SocketAddr {
 
 impl Node {
     /// Adds the settings that Web3Signer lacks. Paths are relative to the file, so the directory can be moved.
-    fn new(Converted { settings, database }: Converted, cluster_id: &str) -> Self {
+    fn new(Converted { mut settings, database }: Converted, cluster_id: &str) -> Self {
+        let take_over = database.map(|url| format!("{} --web3signer-db {url}", source_flags(&settings)));
+        if take_over.is_some() {
+            // A key source would sign from the first start on, while Web3Signer still does.
+            settings.unset_all("keys.source.");
+        }
+
         let address = |key| settings.text(key).as_deref().and_then(values::listen);
         let listen = address("api.listen").unwrap_or(loopback(0));
         let api = if listen.ip().is_unspecified() { loopback(listen.port()) } else { listen };
@@ -141,7 +151,7 @@ impl Node {
         let first = listen.port().checked_add(3).filter(|port| (1024..65_000).contains(port)).unwrap_or(9003);
         let mut free = (first..).filter(|port| Some(*port) != metrics).map(loopback);
         let peer = free.next().unwrap_or(api);
-        let mut node = Self { settings, admin: api, api, database };
+        let mut node = Self { settings, admin: api, api, take_over };
         node.fill("node.id", "1");
         node.fill("node.name", NODE);
         node.fill("node.data-dir", DATA);
@@ -216,7 +226,7 @@ impl Node {
                         keys.source.allow-loose-permissions";
             notes.push(note.to_owned());
         }
-        if !self.settings.is_set("keys.source.key-config-path") {
+        if self.take_over.is_none() && !self.settings.is_set("keys.source.key-config-path") {
             let note = "key files are not looked for in the working directory: if Web3Signer has some there, name it in \
                         keys.source.key-config-path";
             notes.push(note.to_owned());
@@ -237,10 +247,6 @@ impl Node {
         let profile = format!("--profile {}", path(PROFILE));
         let peer = self.settings.text("peer.listen").unwrap_or_default();
         let api = self.api;
-        let history = match &self.database {
-            Some(url) => format!("--web3signer-db {url} --db-password-file FILE` with --db-ca FILE or --db-insecure"),
-            None => "--from FILE` with the interchange file of whatever protected the keys".to_owned(),
-        };
         let clients = if self.settings.is_set("api.tls.known-clients") {
             format!("point the validator clients at https://{api}, with the certificates that they have")
         } else if self.has_keystore() {
@@ -264,15 +270,30 @@ impl Node {
                 path(CONFIG)
             ),
         };
-        vec![
-            files,
-            "stop the validator clients, then every Web3Signer with these keys, for good".to_owned(),
-            format!("`consigner run --config {}`", path(CONFIG)),
-            format!("once: `consigner cluster init {profile} --member 1,{NODE},{peer}`"),
-            format!("bring the history along: `consigner history import {profile} {history}"),
-            clients,
-            "this is a cluster of one node on loopback; docs/OPERATIONS.md says how to run three".to_owned(),
-        ]
+        let run = format!("`consigner run --config {}`", path(CONFIG));
+        let init = format!("once: `consigner cluster init {profile} --member 1,{NODE},{peer}`");
+
+        let mut steps = match &self.take_over {
+            Some(flags) => {
+                let take_over = format!(
+                    "with the next step prepared, move the keys and their histories while Web3Signer runs: `consigner \
+                     keys take-over {profile} {flags} --db-password-file FILE` with --db-ca FILE or --db-insecure; try \
+                     --dry-run first"
+                );
+                vec![files, run, init, take_over]
+            }
+            None => {
+                let stop = "stop the validator clients, then every Web3Signer with these keys, for good".to_owned();
+                let history = format!(
+                    "bring the history along: `consigner history import {profile} --from FILE` with the interchange \
+                     file of whatever protected the keys"
+                );
+                vec![files, stop, run, init, history]
+            }
+        };
+        steps.push(clients);
+        steps.push("this is a cluster of one node on loopback; docs/OPERATIONS.md says how to run three".to_owned());
+        steps
     }
 
     /// Creates the missing files, each atomically. The configuration comes last, so that it never exists without the

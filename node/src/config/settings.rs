@@ -190,6 +190,11 @@ impl Settings {
         self.by_path.insert(key.path, Setting { texts: split(key, text), origin });
     }
 
+    /// Unsets every key whose path has this prefix.
+    pub fn unset_all(&mut self, prefix: &str) {
+        self.by_path.retain(|path, _| !path.starts_with(prefix));
+    }
+
     fn complain(&mut self, file: &Path, line: usize, key: &str, what: String) {
         let origin = Origin::File { file: file.to_owned(), line };
         self.problems.push(Problem::new(origin, key, what));

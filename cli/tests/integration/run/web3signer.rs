@@ -4,6 +4,7 @@ use super::common::{consigner, output};
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;
 use consigner_testkit::wait::eventually;
+use std::io::Write as _;
 use std::path::Path;
 
 const PASSWORD: &str = "hunter2";
@@ -34,7 +35,12 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
     // The second list shuts out the administrator, who then gets a listener of its own.
     for hosts in ["*", "signer.example"] {
         let dir = tempfile::tempdir().unwrap();
-        let line = command_line(reserve_nodes(1), hosts);
+        let keys = tempfile::tempdir().unwrap();
+        let mut key = tempfile::Builder::new().prefix("key").suffix(".yaml").tempfile_in(&keys).unwrap();
+        write!(key, "type: file-raw\nprivateKey: \"0x{}\"", "11".repeat(32)).unwrap();
+        let mut line = command_line(reserve_nodes(1), hosts);
+        line.insert(0, format!("--key-store-path={}", keys.path().display()));
+
         let (code, yaml, notes) = convert(&["--to", dir.path().to_str().unwrap()], &line);
         assert_eq!(code, 0, "{notes}");
         assert!(!notes.contains("mend this"), "{notes}");
@@ -52,6 +58,12 @@ fn what_is_written_starts_by_its_own_steps_and_beside_the_old_command_line() {
         let warning = "consigner keys take-over --web3signer-db postgres://USER@db:5432/w3s";
         assert!(yaml.contains(warning), "{yaml}");
         eventually("the warning", || (hosts != "*" || read().contains(warning)).then_some(()));
+
+        // Neither start enables the key.
+        assert!(notes.contains(&format!("--web3signer-config {} --web3signer-db", keys.path().display())), "{notes}");
+        assert!(!yaml.contains("source:"), "{yaml}");
+        let waiting = "its history is still in Web3Signer's database";
+        eventually("the key to wait", || (hosts != "*" || read().contains(waiting)).then_some(()));
         assert!(![yaml, notes, read()].concat().contains(PASSWORD));
     }
 }

@@ -130,7 +130,8 @@ pub fn convert(
     }
     add(&mut given, given::variables(&launch.defaults).0);
     translate::apply(&mut settings, &given, Purpose::Conversion);
-    Ok(Converted { settings, database: translate::import_url(&given) })
+    let database = translate::import_url(&given).filter(|_| settings.has_slashing_database);
+    Ok(Converted { settings, database })
 }
 
 fn read(file: PathBuf) -> File {

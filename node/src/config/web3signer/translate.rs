@@ -152,6 +152,10 @@ impl<'s> Translation<'s> {
     }
 
     fn database(&mut self, given: &Given) {
+        if !is_protected(self.given) {
+            return self.note(given, "not used, because Web3Signer's slashing protection is off");
+        }
+
         self.settings.has_slashing_database = true;
         let url = import_url(self.given).unwrap_or_default();
         let what = format!(
@@ -244,6 +248,14 @@ impl<'s> Translation<'s> {
     fn complain(&mut self, given: &Given, what: &str) {
         self.settings.problems.push(problem(given, what));
     }
+}
+
+/// Whether Web3Signer asks its database before it signs. If not, switching a validator off there stops nothing.
+fn is_protected(given: &[Given]) -> bool {
+    !given.iter().any(|given| {
+        given.option.names().any(|name| name == "slashing-protection-enabled")
+            && given::switch(&given.text) == Some(false)
+    })
 }
 
 /// A problem in a file names its key.

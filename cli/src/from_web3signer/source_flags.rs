@@ -1,0 +1,43 @@
+//! Turns a node's key sources into the flags with which a command reads the same keys.
+
+use consigner_node::config::Settings;
+
+/// Each setting below `keys.source` that Web3Signer has, with its flag.
+const FLAGS: &[(&str, &str)] = &[
+    ("key-config-path", "--web3signer-config"),
+    ("keystores-path", "--from"),
+    ("keystores-passwords-path", "--passwords"),
+    ("keystores-password-file", "--password-file"),
+    ("aws-secrets.region", "--region"),
+    ("aws-secrets.endpoint", "--aws-endpoint"),
+    ("aws-secrets.prefixes-filter", "--prefix"),
+    ("aws-secrets.tags", "--tag"),
+    ("azure-vault.name", "--azure-vault"),
+    ("azure-vault.auth-mode", "--azure-auth-mode"),
+    ("azure-vault.tenant-id", "--azure-tenant-id"),
+    ("azure-vault.client-id", "--azure-client-id"),
+    ("azure-vault.tags", "--azure-tag"),
+    ("gcp-secrets.project-id", "--gcp-secrets"),
+    ("gcp-secrets.filter", "--gcp-filter"),
+];
+
+/// The flags, ready for a shell.
+pub(super) fn source_flags(settings: &Settings) -> String {
+    let is_enabled = |store: &str| settings.text(&format!("keys.source.{store}.enabled")).as_deref() == Some("true");
+
+    let mut flags = Vec::from_iter(is_enabled("aws-secrets").then(|| "--aws-secrets".to_owned()));
+    for (name, flag) in FLAGS {
+        let path = format!("keys.source.{name}");
+        if settings.is_set(&path) && name.split_once('.').is_none_or(|(store, _)| is_enabled(store)) {
+            flags.extend(settings.texts(&path).iter().map(|value| format!("{flag} {}", shell_word(value))));
+        }
+    }
+
+    // Web3Signer's default.
+    if flags.is_empty() { "--web3signer-config ITS-WORKING-DIRECTORY".to_owned() } else { flags.join(" ") }
+}
+
+fn shell_word(value: &str) -> String {
+    let is_plain = !value.is_empty() && value.chars().all(|c| c.is_ascii_alphanumeric() || "/._-:=".contains(c));
+    if is_plain { value.to_owned() } else { format!("'{}'", value.replace('\'', r"'\''")) }
+}
