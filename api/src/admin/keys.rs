@@ -96,7 +96,7 @@ async fn import_all(
     Ok(results)
 }
 
-/// Those of `keys` that an import would refuse.
+/// Those of `keys` that an import would refuse, or that would not sign after it.
 async fn check(admin: &Admin, protection: Protection, keys: Vec<PublicKey>) -> Result<Vec<KeyResult>, ApiError> {
     admin.recheck_authorization().await?;
     if let Some(why) = data_key::objection(&admin.app.cluster, &admin.app.key_loader).await {
@@ -106,6 +106,13 @@ async fn check(admin: &Admin, protection: Protection, keys: Vec<PublicKey>) -> R
     let protection = protection.compared_with(&admin.app.cluster);
     let (_, mut objections) = protection.mergeable(admin, &keys)?;
     objections.extend(protection.objections(admin, &keys)?);
+    admin.app.cluster.read(|state| {
+        let why = "the cluster signs nothing until `consigner cluster resume` has run";
+        for key in keys.iter().filter(|key| state.awaiting_floor() && !state.holds(key)) {
+            objections.entry(*key).or_insert_with(|| why.to_owned());
+        }
+    });
+
     Ok(keys.into_iter().filter_map(|key| Some(KeyResult::error(Some(key), objections.get(&key)?.clone()))).collect())
 }
 
