@@ -95,6 +95,8 @@ class Availability(unittest.TestCase):
         [endpoint] = monitor["endpoints"]
         self.assertIn(endpoint["port"], [port["name"] for port in rendered.all("Service")[found[0]]["spec"]["ports"]])
         self.assertIn({"action": "replace", "targetLabel": "job", "replacement": "consigner"}, endpoint["relabelings"])
+        [instance] = [rule for rule in endpoint["relabelings"] if rule["targetLabel"] == "instance"]
+        self.assertEqual(instance["sourceLabels"], ["__meta_kubernetes_namespace", "__meta_kubernetes_pod_name"])
 
     def test_only_a_change_of_settings_restarts_pods(self):
         def pod(values):

@@ -20,7 +20,11 @@ spec:
         # The rules know a node that never answered only by this job name.
         - {action: replace, targetLabel: job, replacement: consigner}
         # A pod's address changes at every restart, and the rules would take the old one for a node that is down.
-        - {action: replace, targetLabel: instance, sourceLabels: [__meta_kubernetes_pod_name]}
+        # The dashboard joins on this label, and a pod's name is unique only within its namespace.
+        - action: replace
+          targetLabel: instance
+          sourceLabels: [__meta_kubernetes_namespace, __meta_kubernetes_pod_name]
+          separator: /
 {{- end }}{{ end }}
 
 {{- with .Values.monitoring.rules }}{{ if .enabled }}
