@@ -14,6 +14,10 @@ pub const ITEMS_MAX: usize = 64;
 /// Room for [`ITEMS_MAX`] of the largest request, 256 keys to hold.
 const BYTES_MAX: usize = 4 << 20;
 
+/// The most bytes in one write; with TLS's overhead they stay below 16 KiB. Since Linux 6.17, a vsock packet of about
+/// 32 KiB is spread over several buffers, and hypervisors are known to damage those.
+const WRITE_BYTES_MAX: usize = 16_000;
+
 /// Reads a frame; `None` if the connection ended between two.
 pub async fn read<T: DeserializeOwned>(from: &mut (impl AsyncRead + Unpin)) -> Result<Option<Vec<(u64, T)>>, Refusal> {
     let mut length = [0; 4];
@@ -30,14 +34,55 @@ pub async fn read<T: DeserializeOwned>(from: &mut (impl AsyncRead + Unpin)) -> R
 pub async fn write<T: Serialize>(to: &mut (impl AsyncWrite + Unpin), items: &[(u64, T)]) -> io::Result<()> {
     let bytes = codec::encode(&items);
     let length = u32::try_from(bytes.len()).map_err(io::Error::other)?;
-    // In one piece, so that it is one TLS record.
-    to.write_all(&[&length.to_be_bytes(), bytes.as_slice()].concat()).await?;
-    to.flush().await
+    // Joined, so that a small frame is one TLS record.
+    let frame = [&length.to_be_bytes(), bytes.as_slice()].concat();
+
+    for piece in frame.chunks(WRITE_BYTES_MAX) {
+        to.write_all(piece).await?;
+        // Otherwise TLS would gather the pieces while the socket is full.
+        to.flush().await?;
+    }
+    Ok(())
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::pin::Pin;
+    use std::task::{Context, Poll};
+
+    /// Gathers what is written until it is flushed, as TLS may.
+    #[derive(Default)]
+    struct Gathering {
+        waiting: Vec<u8>,
+        sent: Vec<Vec<u8>>,
+    }
+
+    impl AsyncWrite for Gathering {
+        fn poll_write(mut self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
+            Pin::new(&mut self.waiting).poll_write(context, bytes)
+        }
+
+        fn poll_flush(mut self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+            let packet = std::mem::take(&mut self.waiting);
+            self.sent.push(packet);
+            Poll::Ready(Ok(()))
+        }
+
+        fn poll_shutdown(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+            self.poll_flush(context)
+        }
+    }
+
+    #[tokio::test]
+    async fn a_large_frame_leaves_in_small_packets() {
+        let items = vec![(1, "x".repeat(100_000))];
+        let mut socket = Gathering::default();
+        write(&mut socket, &items).await.unwrap();
+
+        assert!(socket.sent.iter().all(|packet| packet.len() < 16 * 1024));
+        assert_eq!(read(&mut socket.sent.concat().as_slice()).await, Ok(Some(items)));
+    }
 
     #[tokio::test]
     async fn a_frame_is_whole_or_refused() {
