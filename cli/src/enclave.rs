@@ -140,8 +140,8 @@ impl std::fmt::Display for Doubt {
 
 /// The measurements of a document, for people.
 pub fn measured(document: &Document) -> String {
-    let signer = (document.pcr8 != [0; 48]).then(|| format!(" and PCR8 {}", hex::encode(document.pcr8)));
-    format!("PCR0 {}{}", hex::encode(document.pcr0), signer.unwrap_or_default())
+    let signer = (document.pcr8 != [0; 48]).then(|| format!(", PCR8 {}", hex::encode(document.pcr8)));
+    format!("PCR0 {}, PCR3 {}{}", hex::encode(document.pcr0), hex::encode(document.pcr3), signer.unwrap_or_default())
 }
 
 /// Judges what nodes show.

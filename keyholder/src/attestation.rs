@@ -1,5 +1,6 @@
 //! Verifies the attestation document of a Nitro Enclave: a COSE_Sign1 over a CBOR map that holds its own certificates.
 
+use aws_lc_rs::digest::{SHA384, digest};
 use aws_lc_rs::signature::{ECDSA_P384_SHA384_FIXED, UnparsedPublicKey};
 use ciborium::Value;
 use rustls_pki_types::pem::PemObject as _;
@@ -22,12 +23,12 @@ const COSE_SIGN1_TAG: u64 = 18;
 /// How far the time of a document may be from the verifier's.
 const SKEW_MS_MAX: u64 = 5 * 60 * 1000;
 /// What a register holds if nothing was measured into it.
-const UNMEASURED: Pcr = [0; 48];
+pub(crate) const UNMEASURED: Pcr = [0; 48];
 
 /// A platform configuration register: a SHA-384 measurement.
 pub type Pcr = [u8; 48];
 
-/// Which enclaves are accepted. A debug enclave never is.
+/// Which enclaves are accepted. A debug enclave never is, nor one on a host without an IAM role.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Expected {
     /// The root certificate, as DER.
@@ -95,6 +96,11 @@ pub enum AttestationError {
     /// The host can read the enclave's console, and nothing is measured.
     #[error("the enclave runs in debug mode (PCR0 is all zeros); start it without --debug-mode and --attach-console")]
     DebugEnclave,
+    /// Nothing ties the enclave to an account: hosts without a role look the same in all of them.
+    #[error(
+        "the enclave's host has no IAM role (PCR3 is all zeros); attach one to the instance and restart the enclave"
+    )]
+    NoRole,
     /// The enclave runs this image, which is not expected.
     #[error(
         "the enclave's PCR0 is {}, which is not an accepted one; start the right image, or accept this PCR0 if you \
@@ -122,7 +128,7 @@ impl AttestationError {
             Self::BadRoot | Self::ForeignChain | Self::BadSignature => "untrusted_document",
             Self::ExpiredChain | Self::OtherNonce | Self::TooOld(_) | Self::FromTheFuture(_) => "old_document",
             Self::DebugEnclave => "debug_enclave",
-            Self::WrongPcr0(_) | Self::WrongPcr8(_) | Self::Unsigned => "wrong_measurement",
+            Self::WrongPcr0(_) | Self::WrongPcr8(_) | Self::Unsigned | Self::NoRole => "wrong_measurement",
         }
     }
 }
@@ -132,6 +138,14 @@ impl AttestationError {
 pub fn aws_root() -> Vec<u8> {
     // A test checks the fingerprint, and an empty root would refuse every document.
     CertificateDer::from_pem_slice(include_bytes!("aws-nitro-root-g1.pem")).map(|der| der.to_vec()).unwrap_or_default()
+}
+
+/// PCR3 of an enclave whose host has the IAM role with this ARN.
+#[must_use]
+pub fn measure_role(arn: &str) -> Pcr {
+    let mut pcr3 = UNMEASURED;
+    pcr3.copy_from_slice(digest(&SHA384, &[&UNMEASURED, arn.as_bytes()].concat()).as_ref());
+    pcr3
 }
 
 /// Accepts a document that is genuine, fresh and of an expected enclave. Without a nonce, any is accepted.
@@ -169,6 +183,9 @@ const fn check_age(made_ms: u64, now_ms: u64) -> Result<(), AttestationError> {
 fn check_measurements(document: &Document, expected: &Expected) -> Result<(), AttestationError> {
     if document.pcr0 == UNMEASURED {
         return Err(AttestationError::DebugEnclave);
+    }
+    if document.pcr3 == UNMEASURED {
+        return Err(AttestationError::NoRole);
     }
     if !expected.pcr0.is_empty() && !expected.pcr0.contains(&document.pcr0) {
         return Err(AttestationError::WrongPcr0(document.pcr0));

@@ -1,6 +1,6 @@
 //! The keyholder's own keys, how it attests them, and how others verify that.
 
-use crate::attestation::{self, AttestationError, Document, Expected};
+use crate::attestation::{self, AttestationError, Document, Expected, Pcr};
 use crate::envelope::RecipientKey;
 use crate::nsm::Nsm;
 use crate::settings::Settings;
@@ -26,12 +26,16 @@ pub(crate) struct Enclave {
     pub(crate) kms: RecipientKey,
     /// The root of attestation documents, DER.
     root: Vec<u8>,
+    /// PCR3 of the only hosts on which it serves.
+    host_role: Option<Pcr>,
 }
 
 impl OwnKeys {
     pub(crate) fn generate(nsm: Option<Nsm>, settings: &Settings) -> Result<Self> {
         let root = settings.root()?;
-        let enclave = nsm.map(|nsm| RecipientKey::generate().map(|kms| Enclave { nsm, kms, root })).transpose()?;
+        let host_role = settings.host_role.as_deref().map(attestation::measure_role);
+        let enclave =
+            nsm.map(|nsm| RecipientKey::generate().map(|kms| Enclave { nsm, kms, root, host_role })).transpose()?;
         Ok(Self {
             tls: TlsKey::from_pkcs8(&TlsKey::generate_pkcs8()?)?,
             parcels: ParcelKey::generate()?,
@@ -49,18 +53,30 @@ impl OwnKeys {
             settings: self.settings,
             document: None,
         };
-        if let Some(Enclave { nsm, kms, .. }) = &self.enclave {
-            let document = nsm.attest(&nonce.0, &identity.user_data(), kms.public_der());
-            identity.document = Some(document.map_err(|_| Refusal::NoAttestation)?.into());
+        if let Some(enclave) = &self.enclave {
+            identity.document = Some(enclave.attest(&nonce.0, &identity.user_data())?.into());
         }
         Ok(identity)
     }
 }
 
 impl Enclave {
+    /// Without a document, nobody encrypts a secret to this enclave: no operator, no sibling, and not KMS.
+    fn attest(&self, nonce: &[u8], user_data: &[u8]) -> std::result::Result<Vec<u8>, Refusal> {
+        let signed = self.nsm.attest(nonce, user_data, self.kms.public_der()).map_err(|_| Refusal::NoAttestation)?;
+        let Some(host_role) = self.host_role else { return Ok(signed) };
+
+        let own = attestation::read_unverified(&signed).map_err(|_| Refusal::NoAttestation)?;
+        match own.pcr0 {
+            _ if own.pcr3 == host_role => Ok(signed),
+            attestation::UNMEASURED => Err(Refusal::DebugEnclave),
+            _ => Err(Refusal::OtherRole),
+        }
+    }
+
     /// Its measurements, and a time that the host cannot set. Blocks on the security module.
     pub(crate) fn own_document(&self) -> std::result::Result<Document, Refusal> {
-        let signed = self.nsm.attest(&[0; 32], &[0], self.kms.public_der()).map_err(|_| Refusal::NoAttestation)?;
+        let signed = self.attest(&[0; 32], &[0])?;
         attestation::read_unverified(&signed).map_err(|_| Refusal::NoAttestation)
     }
 
@@ -94,6 +110,7 @@ const fn refusal(error: AttestationError) -> Refusal {
         Error::Malformed | Error::BadRoot | Error::ForeignChain | Error::BadSignature => Refusal::UntrustedDocument,
         Error::ExpiredChain | Error::OtherNonce | Error::TooOld(_) | Error::FromTheFuture(_) => Refusal::OldDocument,
         Error::DebugEnclave => Refusal::DebugEnclave,
+        Error::NoRole => Refusal::OtherRole,
         Error::WrongPcr0(_) | Error::WrongPcr8(_) | Error::Unsigned => Refusal::WrongMeasurement,
     }
 }

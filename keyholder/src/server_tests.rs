@@ -259,6 +259,30 @@ async fn a_node_does_not_believe_a_relay_with_a_true_document() {
 }
 
 #[tokio::test]
+async fn an_enclave_serves_only_under_a_role_and_only_under_the_one_that_its_image_names() {
+    const ROLE: &str = "arn:aws:iam::123456789012:role/Webserver";
+    let pcr3 = crate::attestation::measure_role(ROLE);
+    assert!(hex::encode(pcr3).starts_with("78fce75db17cd4e0"));
+
+    let root = TestRoot::new().unwrap();
+    let expected = Expected { root: root.der(), pcr0: vec![[1; 48]], pcr8: None };
+    let refusal = async |settings: &Settings, pcr3| {
+        let mut nsm = TestNsm::new(&root, [1; 48], [0; 48]).unwrap();
+        nsm.pcr3 = pcr3;
+        let enclave = Running::start(settings.clone(), Some(nsm));
+        enclave.connect_as(&enclave.node_key, Some(&expected)).await.err().map(|error| error.to_string())
+    };
+
+    let bound = Settings { host_role: Some(ROLE.to_owned()), ..Settings::default() };
+    assert_eq!(refusal(&bound, pcr3).await, None);
+    assert_eq!(refusal(&bound, [4; 48]).await, Some(Refusal::OtherRole.to_string()));
+    assert_eq!(refusal(&Settings::default(), [0; 48]).await, Some(AttestationError::NoRole.to_string()));
+
+    let without_the_setting = consigner_rules::codec::encode(&[None::<()>; 5]);
+    assert_eq!(bound.digest(), crate::tls::sha256(&without_the_setting), "earlier images hand their keys over");
+}
+
+#[tokio::test]
 async fn secrets_go_only_to_the_signer_that_the_image_names_or_to_the_same_image() {
     use Refusal::{DebugEnclave, OldDocument, OtherRole, OtherSettings, UntrustedDocument, WrongMeasurement};
     let root = TestRoot::new().unwrap();

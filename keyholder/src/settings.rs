@@ -26,6 +26,9 @@ pub struct Settings {
     pub signer: Option<String>,
     /// The root of other enclaves' attestation documents, PEM; AWS's if not set.
     pub root_ca: Option<String>,
+    /// The ARN of its host's IAM role. It attests itself under no other, so whoever checks PCR0 has checked the role.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub host_role: Option<String>,
 }
 
 impl Settings {
@@ -39,9 +42,10 @@ impl Settings {
         self.kms_key.as_ref().map(|key| Kms::new(key, ca)).transpose()
     }
 
-    /// What an enclave attests of them.
+    /// What an enclave attests of them. The role is left out: a hand-over compares PCR3 itself, and so also reaches
+    /// the first image that names the role.
     pub(crate) fn digest(&self) -> Root {
-        crate::tls::sha256(&consigner_rules::codec::encode(self))
+        crate::tls::sha256(&consigner_rules::codec::encode(&Self { host_role: None, ..self.clone() }))
     }
 
     /// The root of attestation documents, DER.

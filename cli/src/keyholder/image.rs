@@ -6,6 +6,7 @@ use clap::{ArgGroup, Args};
 use consigner_base::error::{Context as _, Result};
 use consigner_base::{bail, pem, time};
 use consigner_keyholder::Settings;
+use consigner_keyholder::attestation::measure_role;
 use consigner_keyholder::image::{AMAZON_ROOTS, Contents, Measurements, Part, Signer, measure_signer, to_pem};
 use consigner_keys::MasterKey;
 use consigner_keys::remote::KeyArn;
@@ -37,6 +38,9 @@ pub(super) struct ImageArgs {
     /// The master key is this key file; only its digest goes into the image
     #[arg(long, value_name = "FILE", group = "master")]
     key_file: Option<PathBuf>,
+    /// The IAM role of the hosts: gives PCR3, and the enclave serves under no other
+    #[arg(long, value_name = "ARN", value_parser = role_arn)]
+    host_role: Option<String>,
     /// Certificate of the signer: gives PCR8, and the enclave hands its keys to other images of this signer
     #[arg(long, value_name = "FILE")]
     signing_certificate: Option<PathBuf>,
@@ -70,12 +74,21 @@ pub(super) fn main(args: &ImageArgs) -> CommandResult {
     write_file_durably(&RealDisk, &args.out, &image).map_err(|error| failed(format!("cannot write {out}: {error}")))?;
 
     let [pcr0, pcr1, pcr2] = [pcr0, pcr1, pcr2].map(hex::encode);
+    let pcr3 = args.host_role.as_deref().map(measure_role).map(hex::encode);
     let pcr8 = pcr8.map(hex::encode);
     if args.json {
-        output::json(&json!({"pcr0": pcr0, "pcr1": pcr1, "pcr2": pcr2, "pcr8": pcr8, "certificate_expires": expires}));
+        output::json(&json!({
+            "pcr0": pcr0, "pcr1": pcr1, "pcr2": pcr2, "pcr3": pcr3, "pcr8": pcr8, "certificate_expires": expires,
+        }));
         return Ok(Exit::Done);
     }
     output::line(&format!("wrote {out}\nPCR0 {pcr0}\nPCR1 {pcr1}\nPCR2 {pcr2}"));
+    output::line(&match pcr3 {
+        Some(pcr3) => format!("PCR3 {pcr3}"),
+        None => {
+            "PCR3 any: the image also serves in a stranger's account; name your hosts' role in --host-role".to_owned()
+        }
+    });
     output::line(&match pcr8.zip(expires) {
         Some((pcr8, expires)) => format!("PCR8 {pcr8}\nthe image starts until {expires}, when its certificate expires"),
         None => "PCR8 none: the image is not signed".to_owned(),
@@ -133,6 +146,7 @@ fn settings(args: &ImageArgs) -> Result<Settings> {
     Ok(Settings {
         signer: signers.first().map(|certificate| hex::encode(measure_signer(certificate))),
         key_file_digest,
+        host_role: args.host_role.clone(),
         kms_key: args.kms_key.clone(),
         kms_ca: args.kms_key.is_some().then_some(kms_ca),
         root_ca: root_ca.transpose()?,
@@ -153,5 +167,18 @@ fn key_arn(text: &str) -> std::result::Result<String, &'static str> {
         _ => Err(
             "not the ARN of a key, arn:aws:kms:REGION:ACCOUNT:key/ID; `aws kms describe-key` gives it for an id or alias",
         ),
+    }
+}
+
+/// Nitro measures the role's own ARN, not that of its instance profile or of a session.
+fn role_arn(text: &str) -> std::result::Result<String, &'static str> {
+    let is_role = |resource: &str| resource.strip_prefix("role/").is_some_and(|name| !name.is_empty());
+    match text.splitn(6, ':').collect::<Vec<_>>()[..] {
+        ["arn", _, "iam", "", account, resource]
+            if account.len() == 12 && is_role(resource) && text.bytes().all(|byte| byte.is_ascii_graphic()) =>
+        {
+            Ok(text.to_owned())
+        }
+        _ => Err("not the ARN of a role, arn:aws:iam::ACCOUNT:role/NAME; `aws iam get-role` gives it for a name"),
     }
 }

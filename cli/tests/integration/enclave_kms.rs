@@ -170,8 +170,11 @@ async fn a_data_key_from_kms_seals_and_opens_again_in_the_allowed_image_only() {
     let other = aws.node([2; 48], KEY, "eu-central-1").await;
     other.load(&data_key, &sealed).await;
     let denied = other.loader.not_ready().unwrap();
-    assert!(denied.contains("PCR0 and PCR8") && denied.contains("AccessDeniedException: said by KMS"), "{denied}");
-    assert!(other.loader.generate_data_key(None).await.unwrap_err().to_string().contains("PCR0 and PCR8"));
+    assert!(
+        denied.contains("PCR0, PCR3 and PCR8") && denied.contains("AccessDeniedException: said by KMS"),
+        "{denied}"
+    );
+    assert!(other.loader.generate_data_key(None).await.unwrap_err().to_string().contains("PCR0, PCR3 and PCR8"));
     assert!(!other.signs(sealed.public_key).await);
 }
 

@@ -66,7 +66,11 @@ fn an_image_names_its_master_key_and_holds_no_secret() {
     assert_eq!(json["pcr8"].as_str().unwrap().len(), 96);
     assert!(json["certificate_expires"].as_str().unwrap().starts_with("2100-01-01"));
 
-    assert_eq!(image(dir, &format!("--kms-key {ARN}")).0, 0);
+    let role = "arn:aws:iam::111122223333:role/signer";
+    let (code, text) = image(dir, &format!("--kms-key {ARN} --host-role {role}"));
+    let pcr3 = hex::encode(consigner_keyholder::attestation::measure_role(role));
+    assert!(code == 0 && text.contains(&format!("PCR3 {pcr3}")), "{text}");
+    assert_eq!(settings(dir)["host-role"], role);
     assert_eq!(settings(dir)["kms-key"], ARN);
     assert_eq!(settings(dir)["kms-ca"].as_str().unwrap().matches("BEGIN CERTIFICATE").count(), 5);
     assert_eq!(image(dir, &format!("--kms-key {ARN} --kms-ca valid.pem --root-ca old.pem")).0, 0);

@@ -60,7 +60,10 @@ pub enum Refusal {
     WrongMeasurement,
     #[error("no keys for an enclave whose image names another master key, signer or CA; unlock it, or let it ask KMS")]
     OtherSettings,
-    #[error("no keys for an enclave whose host has another IAM role (PCR3); give all hosts the same one")]
+    #[error(
+        "no keys for an enclave whose host has no IAM role or another one (PCR3); give all hosts the same, the \
+         image's --host-role if it has one, and restart the enclave"
+    )]
     OtherRole,
     #[error("the keyholder has no random bytes, or a data key has sealed as many keys as it may")]
     Failed,

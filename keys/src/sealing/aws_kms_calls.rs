@@ -223,7 +223,7 @@ fn is_foreign(error: &SdkError<DecryptError, HttpResponse>) -> bool {
 
 fn with_policy_hint(mut error: CallError) -> CallError {
     if error.failure == Failure::Denied {
-        error.hint.push_str(", and this enclave's PCR0 and PCR8 in the key policy");
+        error.hint.push_str(", and this enclave's PCR0, PCR3 and PCR8 in the key policy");
     }
     error
 }

@@ -138,7 +138,12 @@ async fn nothing_is_sent_to_a_node_that_is_not_attested_as_expected() {
     fails(&site, &["--pcr0", &other, "--root-ca", &root], &format!("PCR0 is {pcr0}"));
     fails(&site, &["--pcr0", &pcr0, "--pcr8", &other, "--root-ca", &root], &format!("PCR8 is {pcr8}"));
     fails(&site, &["--pcr0", &pcr0], "trusted root CA");
-    refused(&site, &seen, &[], &format!("PCR0 {pcr0} and PCR8 {pcr8}, and no measurement is named"));
+    refused(
+        &site,
+        &seen,
+        &[],
+        &format!("PCR0 {pcr0}, PCR3 {}, PCR8 {pcr8}, and no measurement is named", "03".repeat(48)),
+    );
     let (code, _, said) = site.run(&[site.url(1)], &[&unlock[..], &["--pcr8", &pcr8, "--root-ca", &root]].concat());
     assert!(code == 2 && said.contains("PCR8 alone"), "{code}: {said}");
     refused(&site, &earlier, &named, "has no keyholder");
