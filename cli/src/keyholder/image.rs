@@ -58,6 +58,9 @@ pub(super) struct ImageArgs {
     json: bool,
 }
 
+/// An expired certificate shows only when an enclave restarts, and a new one changes PCR0, PCR8 and the KMS policy.
+const CERTIFICATE_YEARS_MIN: i64 = 2;
+
 const EXAMPLES: &str = "Examples:
   consigner keyholder image --program consigner-enclave --kernel bzImage --module nsm.ko --key-file sealing.key --out a.eif
 
@@ -114,9 +117,14 @@ fn read_signer((certificate, key): (&Path, &Path)) -> Result<(Signer, String)> {
     let info =
         CertificateInfo::parse(signer.certificate()).with_context(|| format!("{path} is damaged: make it anew"))?;
     let [from, until] = [info.not_before, info.not_after].map(time::format_secs);
-    if !(info.not_before..=info.not_after).contains(&time::now_secs().cast_signed()) {
+
+    let now = time::now_secs().cast_signed();
+    if now < info.not_before || info.not_after < now + CERTIFICATE_YEARS_MIN * 365 * 24 * 3600 {
         bail!(
-            "{path} is valid from {from} to {until}, so the image would not start now: sign with a valid certificate"
+            "{path} is valid from {from} to {until}, and Nitro starts the image only then: sign with a certificate that \
+             is valid now and for {CERTIFICATE_YEARS_MIN} more years, such as that of `openssl req -x509 -sha384 -days \
+             10950 -subj /CN=consigner -key {} -out new-signer.pem`",
+            key.display()
         );
     }
     Ok((signer, until))

@@ -16,7 +16,8 @@ fn files() -> TempDir {
     write("program", &[b"\x7fELF\x02\x01".as_slice(), &[0; 10], &[3, 0, 62], &[0; 45]].concat());
     write("kernel", &[[0; 0x202].as_slice(), b"HdrS"].concat());
     LocalSealer::create_key_file(&dir.path().join("sealing.key")).unwrap();
-    for (name, year) in [("valid.pem", 2100), ("old.pem", 2020)] {
+    let next_year = date_time_ymd(1971, 1, 1) + std::time::UNIX_EPOCH.elapsed().unwrap();
+    for (name, year) in [("valid.pem", 2100), ("short.pem", next_year.year()), ("old.pem", 2020)] {
         let key = KeyPair::generate_for(&PKCS_ECDSA_P384_SHA384).unwrap();
         let mut params = CertificateParams::default();
         params.not_after = date_time_ymd(year, 1, 1);
@@ -96,6 +97,8 @@ fn a_mistake_is_named_and_changes_no_file() {
         ("--key-file sealing.key --module missing.ko", "cannot read missing.ko"),
         ("--key-file sealing.key --signing-key valid.pem", "--signing-certificate"),
         ("--key-file sealing.key --signing-certificate old.pem --signing-key old.pem", "to 2020-01-01"),
+        ("--key-file sealing.key --signing-certificate short.pem --signing-key short.pem", "openssl req -x509"),
+        ("--key-file sealing.key --host-role arn:aws:iam::111122223333:instance-profile/a", "not the ARN of a role"),
         ("--key-file sealing.key --out sealing.key", "sealing.key exists and is no image"),
     ] {
         let (code, said) = image(dir, options);
