@@ -78,7 +78,7 @@ pub enum Command {
     Cluster(cluster::ClusterArgs),
     /// Generate, import, list, delete and rewrap keys.
     Keys(Box<keys::KeysArgs>),
-    /// Hold the keys apart from the node, in a sandboxed process or an enclave.
+    /// Hold the keys apart from the node, in a sandboxed process or an experimental enclave.
     Keyholder(Box<keyholder::KeyholderArgs>),
     /// Move signing histories (EIP-3076) out of and into a live cluster.
     History(history::HistoryArgs),

@@ -66,7 +66,7 @@ checks! {
     CREDENTIALS: "keys.credentials", Keys, "Roles or environment instead of literals";
     DEVELOPMENT_KEYS: "keys.development", Keys, "No development keys";
     KEYHOLDER: "keys.keyholder", Keys, "Keys apart from the node, in a keyholder";
-    ENCLAVE: "keys.enclave", Keys, "Keys inside an enclave";
+    ENCLAVE: "keys.enclave", Keys, "Keys inside an enclave (experimental)";
     MUTUAL_TLS: "tls.mutual", Transit, "Mutual TLS on every listener";
     TLS_VERSIONS: "tls.versions", Transit, "TLS versions and cipher suites";
     PLAIN_HTTP: "tls.plain-http", Transit, "No plain HTTP";

@@ -26,7 +26,7 @@ enum KeyholderCommand {
     /// Hold the keys of one node in a sandboxed process
     #[command(after_help = run::EXAMPLES)]
     Run(run::RunArgs),
-    /// Make the image of an enclave, and print its measurements
+    /// Make the image of an enclave (experimental), and print its measurements
     Image(image::ImageArgs),
     /// Give the key file to the keyholder of each node, encrypted so that no node sees it
     #[command(after_help = unlock::EXAMPLES)]

@@ -98,7 +98,7 @@ fn weaknesses_of(status: &KeyholderStatus, is_enclave: bool) -> Vec<Verdict> {
         (!status.memory_locked).then(|| {
             Verdict::warn("its memory is not locked, so keys may reach swap", "raise its LimitMEMLOCK (ulimit -l)")
         }),
-        // An enclave has no files to protect, and the kernel that AWS ships has no Landlock.
+        // An enclave has no files to protect.
         (!status.landlock && !is_enclave).then(|| {
             Verdict::warn("its kernel has no Landlock, only seccomp", "run it on Linux 5.13 or later, with Landlock on")
         }),

@@ -179,7 +179,11 @@ pub(super) const VAULT: &[Key] = &[
 ];
 
 pub(super) const KEYHOLDER: &[Key] = &[
-    optional("address", Text, "Keeps the keys in a keyholder: `child`, the path of its socket, or vsock:CID[:PORT]."),
+    optional(
+        "address",
+        Text,
+        "Keeps the keys in a keyholder: `child`, the path of its socket, or vsock:CID[:PORT] (experimental).",
+    ),
     defaulted("pcr0", Texts, "", "Measurements of the enclave images that are accepted."),
     optional("pcr8", Text, "Measurement of the certificate that must have signed the enclave image."),
     optional("root-ca", Path, "Root of attestation documents, PEM; that of AWS Nitro Enclaves if not set."),
