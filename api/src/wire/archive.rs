@@ -66,7 +66,7 @@ pub struct ExporterStatus {
     /// Log ranges whose rows the database records as lost, each as `(after, upto]`; only the leader checks.
     #[serde(default)]
     pub gaps: Vec<(u64, u64)>,
-    /// A risk that does not stop the export: the database has standbys, but none is synchronous.
+    /// Set only by earlier releases, and kept for programs that read the field.
     #[serde(default)]
     pub warning: Option<String>,
 }

@@ -103,7 +103,6 @@ fn row(view: &ArchiveView) -> NodeStatus {
             format!("GAP: the rows of the log indexes {} to {upto} are lost for good", after.saturating_add(1))
         };
         notes.extend(exporter.gaps.iter().map(gap));
-        notes.extend(exporter.warning.as_ref().map(|warning| format!("WARNING: {warning}")));
         if exporter.insecure {
             notes
                 .push("the connection to the database is in the clear, and the server is not authenticated".to_owned());

@@ -83,7 +83,6 @@ impl Exporter {
         let mut is_first = true;
         while leads(&self.cluster) && self.requests.is_empty() {
             writer.check_successor().await?;
-            writer.check_standbys().await?;
             let batch = writer.read(cursor, u64::MAX).await?;
             if batch.after == cursor {
                 // Behind a pooler the connection survives a failover, and without a write nothing would notice lost rows.

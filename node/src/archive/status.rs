@@ -60,7 +60,6 @@ impl SharedStatus {
         // Only the leader reads these from the database.
         status.head = None;
         status.gaps.clear();
-        status.warning = None;
         enter(&mut status, ExporterState::Following, Some(FOLLOWS.to_owned()));
     }
 
@@ -131,20 +130,6 @@ impl SharedStatus {
     /// An old row differs. The export goes on, and this stays the current failure until the next connection.
     pub(super) fn altered(&self, error: ArchiveError) {
         self.lock().trouble = Some(conflict(error.message));
-    }
-
-    /// Warns while the database has standbys and its commits wait for none of them.
-    pub(super) fn asynchronous_standbys(&self, standbys: u64) {
-        let warning = (standbys > 0).then(|| {
-            format!(
-                "the database has standbys ({standbys}) and none is synchronous: a failover can lose records that it has \
-                 confirmed, which the nodes then write again; set synchronous_standby_names on the primary"
-            )
-        });
-        let known = std::mem::replace(&mut self.lock().warning, warning.clone());
-        if let (None, Some(warning)) = (known, warning) {
-            tracing::warn!(warning, "the archive's database is replicated asynchronously");
-        }
     }
 
     #[expect(clippy::cast_precision_loss, reason = "gauges are floating point")]

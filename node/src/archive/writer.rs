@@ -14,9 +14,6 @@ use std::time::{Duration, Instant};
 /// How long to wait until this node has applied everything that was committed.
 const BARRIER_DEADLINE: Duration = Duration::from_secs(5);
 
-/// How often the standbys are counted: they come and go while the connection stays.
-const STANDBYS_INTERVAL: Duration = Duration::from_secs(5);
-
 /// Dropped after any error, so that the next try reads certificates and password again.
 pub(super) struct Writer<'a> {
     pub(super) cluster: &'a Cluster,
@@ -25,7 +22,6 @@ pub(super) struct Writer<'a> {
     pub(super) archive: Archive,
     pub(super) archived: ArchivedCluster,
     deadline: Duration,
-    standbys_counted: Option<Instant>,
 }
 
 impl<'a> Writer<'a> {
@@ -43,27 +39,13 @@ impl<'a> Writer<'a> {
         let mut archive = database.connect_to_primary().await?;
         archive.ensure_schema().await?;
         let archived = enter(&mut archive, cluster, &identity).await?;
-        Ok(Self { cluster, status, batch_size, archive, archived, deadline: database.deadline, standbys_counted: None })
+        Ok(Self { cluster, status, batch_size, archive, archived, deadline: database.deadline })
     }
 
     /// Fails if a newer cluster writes here. It can start at any time, so this runs before every batch.
     pub(super) async fn check_successor(&mut self) -> Result<(), ArchiveError> {
         let newer = self.archive.successor(&self.archived, SUCCESSOR_SILENT).await?;
         newer.map_or(Ok(()), |newer| Err(superseded(&newer)))
-    }
-
-    /// Only feeds a warning: a server that does not list its standbys still gets rows.
-    pub(super) async fn check_standbys(&mut self) -> Result<(), ArchiveError> {
-        if self.standbys_counted.is_some_and(|counted| counted.elapsed() < STANDBYS_INTERVAL) {
-            return Ok(());
-        }
-        self.standbys_counted = Some(Instant::now());
-        match self.archive.asynchronous_standbys().await {
-            Ok(standbys) => self.status.asynchronous_standbys(standbys),
-            Err(error) if matches!(error.kind, ErrorKind::Deadline | ErrorKind::Address) => return Err(error),
-            Err(error) => tracing::debug!(%error, "the archive's database does not list its standbys"),
-        }
-        Ok(())
     }
 
     /// The next batch out of this node's outbox.

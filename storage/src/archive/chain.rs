@@ -21,10 +21,6 @@ const LINK: &str = "INSERT INTO consigner.batches
 
 const NEWEST: &str = "SELECT coalesce((extract(epoch FROM max(written_at)) * 1000)::bigint, 0) FROM consigner.batches";
 
-/// Any role may count the standbys, though not see which is synchronous; a commit waits only if the setting names some.
-const ASYNCHRONOUS: &str = "SELECT count(*) FROM pg_catalog.pg_stat_replication
-    WHERE current_setting('synchronous_standby_names') = ''";
-
 impl Archive {
     /// The end of this cluster's chain; `None` if nothing was ever written.
     pub async fn head(&mut self, cluster: &ArchivedCluster) -> Result<Option<ArchiveCursor>, ArchiveError> {
@@ -38,11 +34,6 @@ impl Archive {
         expected: &ArchiveCursor,
     ) -> Result<(), ArchiveError> {
         check_head(&self.begin("say where its head is").await?, cluster, expected).await
-    }
-
-    /// How many standbys follow the server while its commits wait for none: a failover to one may lose confirmed rows.
-    pub async fn asynchronous_standbys(&mut self) -> Result<u64, ArchiveError> {
-        unsigned(self.begin("count its standbys").await?.value(ASYNCHRONOUS, &[]).await?)
     }
 
     /// When any cluster last wrote, in Unix milliseconds by the database's clock; 0 if none has.

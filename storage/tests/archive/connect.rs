@@ -140,22 +140,11 @@ async fn several_servers(servers: &Servers, silent: u16) {
         ArchiveDb { url, deadline: Duration::from_secs(seconds), ..servers.writer(Route::Direct, "roles") }
     };
     let all = [silent, standby.port, primary.port];
-    let mut archive = db(&all, "", 12).connect_to_primary().await.unwrap();
-    eventually("the standby", || {
-        (primary.sql("postgres", "SELECT count(*) FROM pg_stat_replication").trim() == "1").then_some(())
-    });
-    assert_eq!(archive.asynchronous_standbys().await.unwrap(), 1, "the primary has one, the standby none");
-    let mut preferred = db(&all[1..], "", 60).connect().await.unwrap();
-    assert_eq!(preferred.asynchronous_standbys().await.unwrap(), 1);
+    let _required = db(&all, "", 12).connect_to_primary().await.unwrap();
+    let _preferred = db(&all[1..], "", 60).connect().await.unwrap();
+    let sessions = "SELECT count(*) FROM pg_stat_activity WHERE usename = 'archive_writer'";
+    eventually("no session on the standby", || (standby.sql("postgres", sessions).trim() == "0").then_some(()));
     refused("the URL's own limit", db(&[silent], "?connect_timeout=1", 60), "deadline", "1000 ms").await;
-
-    primary.sql("postgres", "ALTER SYSTEM SET synchronous_standby_names = '*'");
-    primary.restart();
-    eventually("the standby", || {
-        (primary.sql("postgres", "SELECT sync_state FROM pg_stat_replication").trim() == "sync").then_some(())
-    });
-    let mut archive = db(&[primary.port], "", 60).connect().await.unwrap();
-    assert_eq!(archive.asynchronous_standbys().await.unwrap(), 0);
 
     primary.kill();
     assert_eq!(told(db(&all[1..], "", 60).connect_to_primary().await).0, "read_only");

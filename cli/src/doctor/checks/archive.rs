@@ -82,10 +82,7 @@ fn export_of(node: &str, view: &ArchiveView) -> Verdict {
                 let seconds = exporter.lag_seconds;
                 return Verdict::warn(format!("{node}: the database is {seconds} seconds behind"), fix);
             }
-            exporter.warning.as_ref().map_or_else(
-                || Verdict::pass(""),
-                |warning| Verdict::warn(format!("{node}: {warning}"), "docs/ARCHIVE.md, \"Standbys and failover\""),
-            )
+            Verdict::pass("")
         }
     }
 }

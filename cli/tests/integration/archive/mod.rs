@@ -152,7 +152,11 @@ async fn lost_database(site: &mut Site<'_>, postgres: &Postgres) {
 
 /// A standby is promoted without the last commits, and all nodes restart meanwhile. Nobody runs a command.
 async fn failover(site: &mut Site<'_>, primary: &Postgres, standby: &Postgres) {
-    site.until_status_says("WARNING: the database has standbys (1) and none is synchronous").await;
+    let written = primary.sql("postgres", "SELECT pg_current_wal_flush_lsn()");
+    let has_replayed = format!("SELECT pg_last_wal_replay_lsn() >= '{}'", written.trim());
+    consigner_testkit::wait::eventually("the standby", || {
+        (standby.sql("postgres", &has_replayed).trim() == "t").then_some(())
+    });
     standby.stop();
     site.sign(3).await;
     site.archived().await;
