@@ -3,6 +3,10 @@
 //! Every connection looks its name up again, which finds a host that has moved. If that is slow or fails, it uses the
 //! addresses that the name had before. A lookup has its own thread and outlives callers that give up.
 
+mod deadline;
+
+pub use deadline::timeout_without_lookups;
+
 use futures::future::{BoxFuture, FutureExt as _, Shared};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use std::collections::BTreeMap;
@@ -48,13 +52,25 @@ pub async fn prepare(host_port: &str) -> io::Result<()> {
 
 /// Connects to the first address of `HOST:PORT` that accepts.
 pub async fn tcp(host_port: &str) -> io::Result<TcpStream> {
-    let stream = match host_port.parse::<SocketAddr>() {
-        Ok(address) => TcpStream::connect(address).await?,
-        Err(_) => Name::of(host_port).connect(TcpStream::connect).await?,
-    };
-
+    let stream = connect_with(host_port, TcpStream::connect).await?;
     stream.set_nodelay(true)?;
     Ok(stream)
+}
+
+/// The first connection that `connect` makes to an address of `HOST:PORT`.
+pub async fn connect_with<S, F>(host_port: &str, connect: impl Fn(SocketAddr) -> F) -> io::Result<S>
+where
+    F: Future<Output = io::Result<S>>,
+{
+    match host_port.parse() {
+        Ok(address) => connect(address).await,
+        Err(_) => Name::of(host_port).connect(connect).await,
+    }
+}
+
+/// For callers that connect by themselves: has [`resolve`] start with this address.
+pub fn prefer(host_port: &str, address: SocketAddr) {
+    Name::of(host_port).lock().last_worked = Some(address);
 }
 
 /// [`tcp`] within a time limit, which does not include the first lookup of the name.
@@ -132,7 +148,8 @@ impl Name {
         let Lookup { started, done } = self.start_lookup()?;
 
         if self.lock().addresses.is_empty() {
-            let result = timeout(LOOKUP_TIMEOUT, done).await.unwrap_or_else(|_| Err("no name server answers".into()));
+            let answer = deadline::uncounted(LOOKUP_TIMEOUT, timeout(LOOKUP_TIMEOUT, done)).await;
+            let result = answer.unwrap_or_else(|_| Err("no name server answers".into()));
             result.map_err(|why| lookup_error(&why))?;
         } else {
             let _slow_or_failed = timeout_at(started + LOOKUP_HEAD_START, done).await;

@@ -2,7 +2,10 @@
 //! line.
 
 mod der;
+mod public_key;
 mod scan;
+
+pub use public_key::PublicKey;
 
 use crate::file;
 use base64::prelude::{BASE64_STANDARD, Engine as _};

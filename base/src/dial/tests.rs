@@ -86,3 +86,15 @@ fn an_outage_of_dns_does_not_prove_that_a_name_is_gone() {
     assert_eq!(lookup_error("Name or service not known").kind(), io::ErrorKind::NotFound);
     assert_eq!(lookup_error("Temporary failure in name resolution").kind(), io::ErrorKind::Other);
 }
+
+#[tokio::test]
+async fn the_first_lookup_does_not_count_towards_a_timeout() {
+    let (name, answers) = name();
+    let answer_late = async {
+        assert_eq!(timeout_without_lookups(Duration::from_millis(20), std::future::pending::<()>()).await, None);
+        answers.send(vec![LIVE]).unwrap();
+    };
+
+    let (connected, ()) = tokio::join!(timeout_without_lookups(Duration::ZERO, connect(&name)), answer_late);
+    assert_eq!(connected.unwrap().unwrap(), LIVE);
+}

@@ -1,6 +1,6 @@
 //! Minimal DER parsing, to check that an item is complete and to detect its kind.
 
-const BIT_STRING: u8 = 0x03;
+pub(super) const BIT_STRING: u8 = 0x03;
 const OID: u8 = 0x06;
 const SEQUENCE: u8 = 0x30;
 /// Tag of the rejected uses in OpenSSL's trust settings.
@@ -9,7 +9,7 @@ const REJECTED_USES: u8 = 0xa0;
 const TLS_USES: [&[u8]; 3] = [&[0x2b, 6, 1, 5, 5, 7, 3, 1], &[0x2b, 6, 1, 5, 5, 7, 3, 2], &[0x55, 0x1d, 0x25, 0]];
 
 /// Tag and content of the first element, and what follows it.
-fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
+pub(super) fn element(bytes: &[u8]) -> Option<(u8, &[u8], &[u8])> {
     let (length, rest) = match bytes.get(1..)?.split_first()? {
         (short @ 0..=0x7f, rest) => (usize::from(*short), rest),
         (long @ 0x81..=0x84, rest) => {

@@ -1,0 +1,45 @@
+//! A timeout for callers that learn the server's name only after their deadline has started, such as those of an SDK.
+
+use std::cell::Cell;
+use std::pin::pin;
+use std::task::Poll;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+tokio::task_local! {
+    /// When the innermost [`timeout_without_lookups`] ends.
+    static DEADLINE: Cell<Instant>;
+}
+
+/// Runs `work` for at most `limit`, not counting the time that it waits for the first lookup of a name.
+pub async fn timeout_without_lookups<T>(limit: Duration, work: impl Future<Output = T>) -> Option<T> {
+    let mut work = pin!(work);
+    let mut timer = pin!(sleep(limit));
+    let deadline = Cell::new(timer.deadline());
+
+    let limited = std::future::poll_fn(|context| {
+        if let Poll::Ready(output) = work.as_mut().poll(context) {
+            return Poll::Ready(Some(output));
+        }
+
+        let end = DEADLINE.with(Cell::get);
+        if end != timer.deadline() {
+            timer.as_mut().reset(end);
+        }
+        timer.as_mut().poll(context).map(|()| None)
+    });
+    DEADLINE.scope(deadline, limited).await
+}
+
+/// Stops the clock of the enclosing timeout during `lookup`, but for no longer than `limit`.
+pub(super) async fn uncounted<T>(limit: Duration, lookup: impl Future<Output = T>) -> T {
+    let began = Instant::now();
+    move_deadline(|end| end + limit);
+    let output = lookup.await;
+    move_deadline(|end| end - limit.saturating_sub(began.elapsed()));
+    output
+}
+
+fn move_deadline(change: impl FnOnce(Instant) -> Instant) {
+    let _outside_of_timeout = DEADLINE.try_with(|deadline| deadline.update(change));
+}
