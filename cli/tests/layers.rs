@@ -36,7 +36,8 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("rustls", &["net", "keys", "keyholder", "storage"]),
     ("tokio-postgres", &["storage"]),
     ("tokio-postgres-rustls", &["storage"]),
-    ("x509-parser", &["net"]),
+    // storage: Postgres servers are judged by the rules of libpq.
+    ("x509-parser", &["net", "storage"]),
     // The oracle verifies signatures by other means than the code that it judges.
     ("blst", &["crypto", "keys", "chaos-tests"]),
     ("aes-gcm", &["keys"]),

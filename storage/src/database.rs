@@ -47,7 +47,7 @@ pub enum PasswordSource {
 /// How the server proves who it is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ServerProof {
-    /// TLS: a certificate of one of these CAs for the host of the URL (what libpq calls `verify-full`).
+    /// TLS: a certificate of one of these CAs for the host of the URL, or for any if the URL has `sslmode=verify-ca`.
     Tls {
         /// CA certificates, PEM.
         ca: PathBuf,

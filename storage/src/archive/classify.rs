@@ -6,12 +6,12 @@ use std::error::Error as _;
 use std::time::Duration;
 
 use consigner_base::error::one_line;
-use rustls::{AlertDescription, CertificateError};
+use rustls::AlertDescription;
 use tokio_postgres::Error;
 use tokio_postgres::error::SqlState;
 
 use super::error::{ArchiveError, ErrorKind};
-use crate::postgres::ConnectFault;
+use crate::postgres::{ConnectFault, certificate_problem};
 
 /// A table, column or function is missing.
 const UNKNOWN: [SqlState; 4] = [
@@ -71,6 +71,9 @@ pub(super) fn connect_error(fault: ConnectFault, limit: Duration) -> ArchiveErro
         }
         ConnectFault::File { path, problem } => ErrorKind::Tls.error(format!("{}: {problem}", path.display())),
         ConnectFault::Password(why) => password_error(&why),
+        ConnectFault::Lookup(why) => {
+            ErrorKind::Address.error(format!("the archive's database cannot be reached: {why}"))
+        }
         ConnectFault::Connect(error) => login_error(&error, limit),
         ConnectFault::ReadOnly(error) => caused(ErrorKind::ReadOnly, READ_ONLY, &error),
         ConnectFault::Silent(limit) => ArchiveError::deadline("accept a connection", limit),
@@ -93,8 +96,8 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
     };
     let io = error.source().and_then(|source| source.downcast_ref::<std::io::Error>());
     if let Some(tls) = io.and_then(std::io::Error::get_ref).and_then(|inner| inner.downcast_ref::<rustls::Error>()) {
-        if let rustls::Error::InvalidCertificate(fault) = tls {
-            return untrusted(certificate_problem(fault));
+        if let Some(why) = certificate_problem(error) {
+            return untrusted(why);
         }
         if let rustls::Error::AlertReceived(alert) = tls
             && let Some(why) = alert_reason(*alert)
@@ -129,31 +132,6 @@ fn login_error(error: &Error, limit: Duration) -> ArchiveError {
 fn is_connection_lost(error: &Error) -> bool {
     let is_io = error.source().is_some_and(|source| source.is::<std::io::Error>());
     is_io || error.is_closed() || error.to_string() == "timeout waiting for server"
-}
-
-fn certificate_problem(fault: &CertificateError) -> &'static str {
-    // rustls wraps the errors that it has no variant for in an opaque type.
-    let is_other = |name: &str| matches!(fault, CertificateError::Other(other) if format!("{other:?}").contains(name));
-    let has_no_names =
-        matches!(fault, CertificateError::NotValidForNameContext { presented, .. } if presented.is_empty());
-    // Version 1, which `openssl x509 -req` makes, has no extensions at all.
-    if has_no_names || is_other("UnsupportedCertVersion") {
-        "its certificate has no subject alternative name (the common name does not count); issue it again with \
-         subjectAltName=DNS:HOST for the host of the URL"
-    } else if is_other("CaUsedAsEndEntity") {
-        "its certificate is that of a CA (CA:TRUE); issue one for the server with CA:FALSE and subjectAltName=DNS:HOST \
-         for the host of the URL"
-    } else if matches!(fault, CertificateError::NotValidForName | CertificateError::NotValidForNameContext { .. }) {
-        "its certificate is for another name than the host of the URL"
-    } else if matches!(fault, CertificateError::Expired | CertificateError::ExpiredContext { .. }) {
-        "its certificate has expired"
-    } else if matches!(fault, CertificateError::NotValidYet | CertificateError::NotValidYetContext { .. }) {
-        "its certificate is not valid yet (or the clock of this machine is wrong)"
-    } else if matches!(fault, CertificateError::UnknownIssuer) {
-        "its certificate is of no CA that is given for it"
-    } else {
-        "its certificate is not acceptable"
-    }
 }
 
 fn alert_reason(alert: AlertDescription) -> Option<&'static str> {

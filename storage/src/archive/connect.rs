@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use tokio::time::timeout;
+use consigner_base::dial;
 
 use super::classify::connect_error;
 use super::{Archive, ArchiveDb, ArchiveError, ErrorKind};
@@ -44,7 +44,8 @@ impl ArchiveDb {
             deadline,
             writable,
         };
-        let opened = timeout(deadline + FILES_DEADLINE, postgres::connect(&target)).await;
+        let opened =
+            dial::timeout_without_lookups(deadline + FILES_DEADLINE, Box::pin(postgres::connect(&target))).await;
         let session = opened.unwrap_or(Err(ConnectFault::Silent(deadline))).map_err(|fault| self.error(fault))?;
         Ok(Archive { session, deadline })
     }

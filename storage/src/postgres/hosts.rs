@@ -1,4 +1,4 @@
-//! Tries the servers of a URL, and the addresses of each, in turn and within one deadline.
+//! Tries the servers of a URL in turn and within one deadline, and races the addresses of each.
 //!
 //! The driver would do so itself, but it limits only the TCP connect: a frozen server accepts that, and then uses up
 //! the time of all the others.
@@ -6,10 +6,12 @@
 use std::error::Error as _;
 use std::io::{self, ErrorKind};
 use std::net::IpAddr;
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::net::lookup_host;
-use tokio::time::{Instant, timeout, timeout_at};
+use consigner_base::dial;
+use futures::TryFutureExt as _;
+use tokio::time::{Instant, timeout_at};
 use tokio_postgres::Config;
 use tokio_postgres::config::Host;
 
@@ -24,45 +26,59 @@ pub(super) async fn first_that_answers<F: Future<Output = Result<Session, Connec
     deadline: Duration,
     open: impl Fn(Config) -> F,
 ) -> Result<Session, ConnectFault> {
-    let end = Instant::now() + deadline;
     let limit = config.get_connect_timeout().map_or(deadline, |limit| deadline.min(*limit));
     let hosts = config.get_hosts();
     let ports = config.get_ports();
+    let mut time_left = deadline;
     let mut faults = Vec::new();
+
     for (place, host) in hosts.iter().enumerate() {
-        let host_end = Instant::now() + part(end, hosts.len() - place);
         let port = ports.get(place).or(ports.first()).copied().unwrap_or(DEFAULT_PORT);
         let given = config.get_hostaddrs().get(place).copied();
-        let Ok(addresses) = timeout_at(host_end, addresses(host, port, given)).await else {
-            faults.push(ConnectFault::Silent(deadline));
-            continue;
+        let name = match (host, given) {
+            (Host::Tcp(name), None) if name.parse::<IpAddr>().is_err() => Some(format!("{name}:{port}")),
+            (Host::Tcp(_) | Host::Unix(_), _) => None,
         };
-        for (tried, address) in addresses.iter().enumerate() {
-            let time = part(host_end, addresses.len() - tried).min(limit);
-            match timeout(time, open(narrowed(config, host, port, *address))).await {
-                Ok(Ok(session)) => return Ok(session),
-                Ok(Err(fault)) => faults.push(fault),
-                Err(_) => faults.push(ConnectFault::Silent(limit)),
-            }
+        if let Some(name) = &name
+            && let Err(error) = dial::prepare(name).await
+        {
+            faults.push(ConnectFault::Lookup(format!("{name}: {error}; check the URL and the name servers")));
+            continue;
         }
+
+        let began = Instant::now();
+        let end = began + time_left / u32::try_from(hosts.len() - place).unwrap_or(u32::MAX);
+        let attempt = |address| {
+            let opened = timeout_at(end.min(Instant::now() + limit), open(narrowed(config, host, port, address)));
+            async move { opened.await.unwrap_or(Err(ConnectFault::Silent(limit))) }
+        };
+        let opened = match name {
+            Some(name) => race(&name, |address| attempt(Some(address))).await,
+            None => attempt(given).await.map_err(|fault| vec![fault]),
+        };
+
+        match opened {
+            Ok(session) => return Ok(session),
+            Err(of_host) => faults.extend(of_host),
+        }
+        time_left = time_left.saturating_sub(began.elapsed());
     }
     Err(faults.into_iter().max_by_key(weight).unwrap_or(ConnectFault::Silent(deadline)))
 }
 
-/// One of `parts` equal parts of the time until `end`.
-fn part(end: Instant, parts: usize) -> Duration {
-    end.saturating_duration_since(Instant::now()) / u32::try_from(parts).unwrap_or(u32::MAX).max(1)
-}
+/// The first session that an address of `HOST:PORT` gives, or the faults of all.
+async fn race<F: Future<Output = Result<Session, ConnectFault>>>(
+    host_port: &str,
+    open: impl Fn(IpAddr) -> F,
+) -> Result<Session, Vec<ConnectFault>> {
+    let faults = Mutex::new(Vec::new());
+    let note = |fault| {
+        faults.lock().unwrap_or_else(PoisonError::into_inner).push(fault);
+        io::Error::from(ErrorKind::Other)
+    };
 
-/// `None` leaves it to the driver: a local socket, or a name that does not resolve, which the driver then reports.
-async fn addresses(host: &Host, port: u16, given: Option<IpAddr>) -> Vec<Option<IpAddr>> {
-    match (host, given) {
-        (Host::Tcp(name), None) => match lookup_host((name.as_str(), port)).await {
-            Ok(found) => found.map(|address| Some(address.ip())).collect(),
-            Err(_) => vec![None],
-        },
-        (Host::Tcp(_) | Host::Unix(_), _) => vec![given],
-    }
+    let opened = dial::connect_with(host_port, |address| open(address.ip()).map_err(&note)).await;
+    opened.map_err(|_| faults.into_inner().unwrap_or_else(PoisonError::into_inner))
 }
 
 /// The URL's settings for one address. Built from scratch, because the driver cannot remove hosts from a configuration.
@@ -73,7 +89,7 @@ fn narrowed(all: &Config, host: &Host, port: u16, address: Option<IpAddr>) -> Co
         Host::Unix(path) => one.host_path(path),
     };
     one.port(port).user(all.get_user().unwrap_or_default()).dbname(all.get_dbname().unwrap_or_default());
-    one.target_session_attrs(all.get_target_session_attrs()).ssl_negotiation(all.get_ssl_negotiation());
+    one.target_session_attrs(all.get_target_session_attrs());
     one.keepalives(all.get_keepalives());
     if let Some(address) = address {
         one.hostaddr(address);
@@ -95,6 +111,7 @@ fn weight(fault: &ConnectFault) -> u8 {
             // TLS reports its refusals as invalid data.
             if io.is_some_and(|io| io.kind() != ErrorKind::InvalidData) { 0 } else { 3 }
         }
+        ConnectFault::Lookup(_) => 0,
         ConnectFault::Silent(_) => 1,
         ConnectFault::ReadOnly(_) => 2,
         ConnectFault::Url(_) | ConnectFault::File { .. } | ConnectFault::Password(_) => 3,

@@ -1,12 +1,15 @@
 //! Connects to Postgres: over verified TLS, or in the clear if the operator asked for that explicitly.
 //!
-//! There is no mode with TLS but without checking certificate and name: it would look safe and not be. Files are read
+//! There is no mode with TLS but without checking the certificate: it would look safe and not be. Files are read
 //! on every connect, so a renewed certificate needs no restart.
 
 mod hosts;
 mod secrets;
 mod tls;
 mod url;
+mod verifier;
+#[cfg(test)]
+mod verifier_tests;
 
 use std::error::Error as _;
 use std::path::PathBuf;
@@ -20,6 +23,7 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 use zeroize::Zeroizing;
 
 use crate::database::{ChannelBinding, PasswordSource, ServerProof};
+use verifier::Verify;
 
 /// A server that vanished silently is noticed after about a minute, not after the system's default of two hours.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(30);
@@ -35,7 +39,7 @@ pub(crate) struct Target<'a> {
     pub(crate) channel_binding: ChannelBinding,
     /// The connection's name in `pg_stat_activity`.
     pub(crate) application: &'a str,
-    /// The timeout for all addresses together.
+    /// The timeout for all addresses together, without the lookups of their names.
     pub(crate) deadline: Duration,
     /// Whether read-only servers are skipped.
     pub(crate) writable: bool,
@@ -49,6 +53,8 @@ pub(crate) enum ConnectFault {
     File { path: PathBuf, problem: String },
     /// The password cannot be read, with the reason.
     Password(String),
+    /// The host's name does not resolve, with the reason.
+    Lookup(String),
     /// The server is unreachable, is not the right one, or refuses the login.
     Connect(tokio_postgres::Error),
     /// The server is read-only.
@@ -83,18 +89,18 @@ pub(crate) fn check_url(url: &str, server: &ServerProof) -> Result<(), ConnectFa
 
 /// Whether a URL names more than one server.
 pub(crate) fn has_several_hosts(url: &str, server: &ServerProof) -> bool {
-    url::config(url, server).is_ok_and(|config| config.get_hosts().len() > 1)
+    url::config(url, server).is_ok_and(|(config, _)| config.get_hosts().len() > 1)
 }
 
 pub(crate) async fn connect(target: &Target<'_>) -> Result<Session, ConnectFault> {
-    let mut config = url::config(target.url, target.server)?;
+    let (mut config, mode) = url::config(target.url, target.server)?;
     if target.writable {
         config.target_session_attrs(TargetSessionAttrs::ReadWrite);
     }
     let source = target.password.clone();
     let server = target.server.clone();
     // The file system may hang, and the async threads must stay free for signing.
-    let read = tokio::task::spawn_blocking(move || credentials(&source, &server));
+    let read = tokio::task::spawn_blocking(move || credentials(&source, &server, mode));
     let (password, tls) = read.await.map_err(|_| ConnectFault::Password("reading it failed".to_owned()))??;
     let open = |address| open(address, target, password.as_ref(), tls.clone());
     hosts::first_that_answers(&config, target.deadline, open).await
@@ -137,10 +143,18 @@ fn refused(error: tokio_postgres::Error) -> ConnectFault {
     if is_read_only { ConnectFault::ReadOnly(error) } else { ConnectFault::Connect(error) }
 }
 
+/// Why the server's certificate was refused, if that is the cause of this error.
+pub(crate) fn certificate_problem(error: &tokio_postgres::Error) -> Option<&'static str> {
+    let io = error.source()?.downcast_ref::<std::io::Error>()?;
+    let rustls::Error::InvalidCertificate(fault) = io.get_ref()?.downcast_ref()? else { return None };
+    Some(verifier::explain(fault))
+}
+
 /// Reads password and certificates. Blocking.
 fn credentials(
     password: &PasswordSource,
     server: &ServerProof,
+    mode: Verify,
 ) -> Result<(Option<Zeroizing<String>>, Option<MakeRustlsConnect>), ConnectFault> {
     let password = secrets::password(password).map_err(ConnectFault::Password)?;
     let ServerProof::Tls { ca, identity } = server else { return Ok((password, None)) };
@@ -148,7 +162,7 @@ fn credentials(
         secrets::open_private(key).map_err(|problem| ConnectFault::File { path: key.clone(), problem })?;
     }
     let identity = identity.as_ref().map(|(cert, key)| (cert.as_path(), key.as_path()));
-    Ok((password, Some(MakeRustlsConnect::new(tls::config(ca, identity)?))))
+    Ok((password, Some(MakeRustlsConnect::new(tls::config(ca, identity, mode)?))))
 }
 
 fn driven<S, T>(client: Client, connection: Connection<S, T>) -> Session

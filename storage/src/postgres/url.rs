@@ -1,4 +1,4 @@
-//! Parses a database URL. Its TLS settings must not be weaker than the configured ones.
+//! Parses a database URL. It cannot turn off TLS or the check of the CA.
 
 use std::str::FromStr as _;
 
@@ -6,20 +6,29 @@ use tokio_postgres::Config;
 use tokio_postgres::config::Host;
 
 use super::ConnectFault;
+use super::verifier::Verify;
 use crate::database::ServerProof;
 
-pub(super) fn config(url: &str, server: &ServerProof) -> Result<Config, ConnectFault> {
+/// Parameters of libpq that the driver refuses or gets wrong, and without which the same server is reached as safely.
+const IGNORED: [&str; 6] =
+    ["client_encoding", "fallback_application_name", "keepalives_count", "sslcompression", "sslnegotiation", "sslsni"];
+
+pub(super) fn config(url: &str, server: &ServerProof) -> Result<(Config, Verify), ConnectFault> {
     let refuse = |why: &str| Err(ConnectFault::Url(why.to_owned()));
     if !(url.starts_with("postgres://") || url.starts_with("postgresql://")) {
         return refuse(
             "it must be postgres://USER@HOST:PORT/DATABASE (a JDBC URL without its \"jdbc:\", with the user)",
         );
     }
-    let (url, sslmode) = without_sslmode(url);
-    let weak = sslmode.as_deref().is_some_and(|mode| mode != "verify-full" && mode != "require");
-    if weak && *server != ServerProof::None {
-        return refuse("its sslmode asks for less than verify-full; leave it out");
-    }
+
+    let (url, sslmode) = for_driver(url);
+    let mode = match sslmode {
+        Some("verify-ca") => Verify::Ca,
+        None | Some("verify-full" | "require") => Verify::Full,
+        Some(_) if *server == ServerProof::None => Verify::Full,
+        Some(_) => return refuse("its sslmode asks for less than verify-ca; leave it out"),
+    };
+
     // The parser's own error could repeat a part of the URL, in which somebody may have put a password.
     let Ok(config) = Config::from_str(&url) else {
         return refuse(
@@ -46,16 +55,29 @@ pub(super) fn config(url: &str, server: &ServerProof) -> Result<Config, ConnectF
     if local && *server != ServerProof::None {
         return refuse("TLS cannot be spoken over a local socket; name a host");
     }
-    Ok(config)
+    Ok((config, mode))
 }
 
-/// Splits off `sslmode`, whose strict values the driver does not know.
-fn without_sslmode(url: &str) -> (String, Option<String>) {
+/// Translates libpq's parameters for the driver, and splits off `sslmode`, whose strict values it does not know.
+fn for_driver(url: &str) -> (String, Option<&str>) {
     let Some((base, query)) = url.split_once('?') else { return (url.to_owned(), None) };
-    let (modes, others): (Vec<&str>, Vec<&str>) = query.split('&').partition(|pair| pair.starts_with("sslmode="));
-    let mode = modes.last().and_then(|pair| pair.split_once('=')).map(|(_, mode)| mode.to_owned());
-    let url = if others.is_empty() { base.to_owned() } else { format!("{base}?{}", others.join("&")) };
-    (url, mode)
+
+    let mut sslmode = None;
+    let mut kept = Vec::new();
+    for pair in query.split('&') {
+        match pair.split_once('=').unwrap_or_default() {
+            ("sslmode", mode) => sslmode = Some(mode),
+            ("target_session_attrs", "primary") => kept.push("target_session_attrs=read-write"),
+            ("target_session_attrs", "standby") => kept.push("target_session_attrs=read-only"),
+            ("target_session_attrs", "prefer-standby")
+            | ("gssencmode", "disable" | "prefer")
+            | ("ssl", "true")
+            | ("ssl_min_protocol_version", "TLSv1" | "TLSv1.1" | "TLSv1.2") => {}
+            (name, _) if IGNORED.contains(&name) => {}
+            _ => kept.push(pair),
+        }
+    }
+    (format!("{base}?{}", kept.join("&")), sslmode)
 }
 
 #[cfg(test)]
@@ -66,8 +88,15 @@ mod tests {
     fn a_url_names_user_host_and_database_and_asks_for_nothing_weak() {
         let strict = ServerProof::Tls { ca: "ca.pem".into(), identity: None };
         let good = "postgres://signer@db.example:5433/web3signer";
-        for url in [good.to_owned(), format!("{good}?sslmode=verify-full"), format!("{good}?sslmode=require")] {
-            let Ok(config) = config(&url, &strict) else { panic!("{url}") };
+        for (query, expected) in [
+            ("", Verify::Full),
+            ("?sslmode=verify-full", Verify::Full),
+            ("?sslmode=require&sslnegotiation=direct", Verify::Full),
+            ("?gssencmode=disable&sslmode=verify-ca&target_session_attrs=primary", Verify::Ca),
+        ] {
+            let url = format!("{good}{query}");
+            let Ok((config, mode)) = config(&url, &strict) else { panic!("{url}") };
+            assert_eq!(mode, expected, "{url}");
             assert_eq!((config.get_user(), config.get_dbname()), (Some("signer"), Some("web3signer")), "{url}");
         }
         for (url, named) in [

@@ -89,8 +89,10 @@ async fn connect(db: &Web3SignerDb) -> Result<Session, Web3SignerError> {
         ConnectFault::File { path, problem } => Web3SignerError::permanent(format!("{}: {problem}", path.display())),
         ConnectFault::Password(why) => Web3SignerError::permanent(format!("the password cannot be used: {why}")),
         ConnectFault::Connect(cause) | ConnectFault::ReadOnly(cause) => {
-            Web3SignerError::driver("cannot connect to the database", &cause)
+            let why = postgres::certificate_problem(&cause).map(|why| format!(": {why}")).unwrap_or_default();
+            Web3SignerError::driver(&format!("cannot connect to the database{why}"), &cause)
         }
+        ConnectFault::Lookup(why) => Web3SignerError::transient(format!("cannot connect to the database: {why}")),
         ConnectFault::Silent(limit) => Web3SignerError::deadline(limit),
     })
 }

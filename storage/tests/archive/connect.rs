@@ -1,6 +1,7 @@
 //! Who does not prove who it is gets the precise reason; what is renewed on the disk is used by the next connection.
 
 use consigner_storage::archive::{ArchiveDb, ChannelBinding, PasswordSource, ServerProof};
+use consigner_testkit::need;
 use consigner_testkit::wait::eventually;
 use std::time::Duration;
 
@@ -72,14 +73,19 @@ async fn direct(servers: &Servers) {
     refused("no variable", ArchiveDb { password: unset, ..right() }, "auth", "CONSIGNER_TEST_UNSET").await;
     for (certificate, named) in [
         (ServerCertificate::OtherName, "another name"),
-        (ServerCertificate::CommonNameOnly, "no subject alternative name"),
         (ServerCertificate::Expired, "has expired"),
         (ServerCertificate::NotYet, "not valid yet"),
         (ServerCertificate::UnknownCa, "no CA that is given"),
     ] {
         postgres.show(certificate);
         refused("the server's certificate", right(), "tls", named).await;
+
+        let any_name = ArchiveDb { url: format!("{}?sslmode=verify-ca", right().url), ..right() };
+        assert_eq!(any_name.connect().await.is_ok(), named == "another name", "{named}");
     }
+    postgres.show(ServerCertificate::CommonNameOnly);
+    right().connect().await.unwrap();
+
     // Rotated back, and on this side, under a running process.
     postgres.show(ServerCertificate::Right);
     postgres.issue(WRITER, WRITER);
@@ -94,8 +100,31 @@ async fn direct(servers: &Servers) {
         "SELECT ssl, version FROM pg_stat_ssl JOIN pg_stat_activity USING (pid) WHERE usename = 'archive_writer'";
     let _open = right().connect().await.unwrap();
     assert!(postgres.sql("postgres", shown).starts_with("t,TLSv1.3"));
+    made_by_openssl(servers).await;
     postgres.stop();
     refused("no server", right(), "address", "cannot be reached").await;
+}
+
+/// Before OpenSSL 3.2, `x509 -req` makes certificates of version 1.
+async fn made_by_openssl(servers: &Servers) {
+    let postgres = &servers.postgres;
+    let openssl = |line: &str| {
+        let ended = need::command("openssl").current_dir(postgres.path("")).args(line.split(' ')).output().unwrap();
+        assert!(ended.status.success(), "{line}: {ended:?}");
+    };
+    openssl("req -x509 -key other-key.pem -subj /CN=root -out ca.pem");
+    for (file, name) in [("server", "localhost"), (WRITER, WRITER)] {
+        openssl(&format!("req -new -key {file}-key.pem -subj /CN={name} -out request"));
+        openssl(&format!("x509 -req -in request -CA ca.pem -CAkey other-key.pem -CAcreateserial -out {file}.pem"));
+    }
+
+    for version in ["TLSv1.3", "TLSv1.2"] {
+        for bound in ["min", "max"] {
+            postgres.sql("postgres", &format!("ALTER SYSTEM SET ssl_{bound}_protocol_version = '{version}'"));
+        }
+        postgres.restart();
+        servers.writer(Route::Direct, "roles").connect().await.unwrap();
+    }
 }
 
 /// What everybody on the machine could read is no secret.

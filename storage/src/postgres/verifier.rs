@@ -1,0 +1,222 @@
+//! Judges a server's certificate as libpq does.
+//!
+//! The recipes in Postgres's manual make certificates that the rules of the web refuse: self-signed ones that are marked
+//! as a CA, ones of version 1, and ones that have the host only as their common name.
+
+use std::net::IpAddr;
+
+use consigner_base::pem::PublicKey;
+use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
+use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
+use rustls::crypto::{WebPkiSupportedAlgorithms, verify_tls13_signature_with_raw_key};
+use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::server::ParsedCertificate;
+use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
+use x509_parser::prelude::{FromDer as _, GeneralName, ParsedExtension, X509Certificate};
+
+/// The most certificates of a server that are looked at, besides its own.
+const INTERMEDIATES_MAX: usize = 6;
+
+/// What a server's certificate must prove: libpq's `verify-ca` and `verify-full`.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verify {
+    Ca,
+    Full,
+}
+
+#[derive(Debug)]
+pub(super) struct Verifier {
+    trusted: Vec<CertificateDer<'static>>,
+    roots: RootCertStore,
+    mode: Verify,
+    algorithms: WebPkiSupportedAlgorithms,
+}
+
+impl Verifier {
+    pub(super) fn new(trusted: Vec<CertificateDer<'static>>, mode: Verify) -> Result<Self, Error> {
+        let mut roots = RootCertStore::empty();
+        trusted.iter().try_for_each(|certificate| roots.add(certificate.clone()))?;
+
+        let algorithms = rustls::crypto::aws_lc_rs::default_provider().signature_verification_algorithms;
+        Ok(Self { trusted, roots, mode, algorithms })
+    }
+
+    /// Follows a chain that rustls does not accept. It never leads through a CA with name constraints, which only rustls
+    /// can evaluate.
+    fn check_plain_chain(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        now: UnixTime,
+    ) -> Result<(), CertificateError> {
+        let mut certificate = parse(leaf)?;
+        check_usable(&certificate, now)?;
+        if self.trusted.iter().any(|trusted| trusted == leaf) {
+            return Ok(());
+        }
+
+        for cas_below in 0..=INTERMEDIATES_MAX {
+            let is_issuer = |issuer: &&CertificateDer<'_>| self.has_issued(issuer, &certificate, cas_below, now);
+            if self.trusted.iter().any(|trusted| is_issuer(&trusted)) {
+                return Ok(());
+            }
+
+            let Some(issuer) = intermediates.iter().take(INTERMEDIATES_MAX).find(is_issuer) else { break };
+            certificate = parse(issuer)?;
+            if !certificate.is_ca() {
+                break;
+            }
+        }
+        Err(CertificateError::UnknownIssuer)
+    }
+
+    fn has_issued(&self, issuer: &[u8], certificate: &X509Certificate<'_>, cas_below: usize, now: UnixTime) -> bool {
+        let Some((key, issuer)) = PublicKey::of(issuer).zip(parse(issuer).ok()) else { return false };
+
+        issuer.subject().as_raw() == certificate.issuer().as_raw()
+            && may_issue(&issuer, cas_below)
+            && check_usable(&issuer, now).is_ok()
+            && key.has_signed(
+                certificate.tbs_certificate.as_ref(),
+                &certificate.signature_value.data,
+                self.algorithms.all,
+            )
+    }
+}
+
+/// A refusal of the [`Verifier`], for the operator.
+pub(super) fn explain(fault: &CertificateError) -> &'static str {
+    let texts = [
+        (
+            CertificateError::NotValidForName,
+            "its certificate is for another name than the host of the URL; use that name, or add ?sslmode=verify-ca if \
+             the CA issues certificates for this database only",
+        ),
+        (CertificateError::Expired, "its certificate has expired"),
+        (CertificateError::NotValidYet, "its certificate is not valid yet (or the clock of this machine is wrong)"),
+        (
+            CertificateError::UnknownIssuer,
+            "its certificate is of no CA that is given for it, is valid and may issue it; name the server's CA",
+        ),
+        (CertificateError::InvalidPurpose, "its certificate is not for servers; issue it with the usage serverAuth"),
+    ];
+    texts.into_iter().find(|(known, _)| known == fault).map_or("its certificate is not acceptable", |(_, text)| text)
+}
+
+fn parse(der: &[u8]) -> Result<X509Certificate<'_>, CertificateError> {
+    X509Certificate::from_der(der).map(|(_, parsed)| parsed).map_err(|_| CertificateError::BadEncoding)
+}
+
+/// Checks the dates, the purpose, and that no critical extension goes unheeded.
+fn check_usable(certificate: &X509Certificate<'_>, now: UnixTime) -> Result<(), CertificateError> {
+    use ParsedExtension::{BasicConstraints, ExtendedKeyUsage, KeyUsage, SubjectAlternativeName};
+
+    let now = now.as_secs().cast_signed();
+    if now < certificate.validity().not_before.timestamp() {
+        return Err(CertificateError::NotValidYet);
+    }
+    if now > certificate.validity().not_after.timestamp() {
+        return Err(CertificateError::Expired);
+    }
+    if !certificate.extended_key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.server_auth)) {
+        return Err(CertificateError::InvalidPurpose);
+    }
+
+    let is_understood = certificate.extensions().iter().filter(|extension| extension.critical).all(|extension| {
+        matches!(
+            extension.parsed_extension(),
+            BasicConstraints(_) | ExtendedKeyUsage(_) | KeyUsage(_) | SubjectAlternativeName(_)
+        )
+    });
+    if is_understood { Ok(()) } else { Err(CertificateError::UnhandledCriticalExtension) }
+}
+
+/// Whether none of its extensions forbids it. A root of version 1 has none.
+fn may_issue(issuer: &X509Certificate<'_>, cas_below: usize) -> bool {
+    let Ok(basic) = issuer.basic_constraints() else { return false };
+    let allows_depth = |limit: Option<u32>| limit.is_none_or(|limit| cas_below <= limit as usize);
+
+    basic.is_none_or(|basic| basic.value.ca && allows_depth(basic.value.path_len_constraint))
+        && issuer.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign()))
+        && matches!(issuer.name_constraints(), Ok(None))
+}
+
+/// The common name counts unless there is an alternative name of the host's kind, DNS name or address.
+fn is_for(certificate: &X509Certificate<'_>, host: &str) -> bool {
+    let Ok(alternatives) = certificate.subject_alternative_name() else { return false };
+    let mut names = Vec::new();
+    let mut addresses = Vec::new();
+    for alternative in alternatives.iter().flat_map(|extension| &extension.value.general_names) {
+        if let GeneralName::DNSName(name) = alternative {
+            names.push(*name);
+        } else if let GeneralName::IPAddress(octets) = alternative {
+            addresses.push(octets.to_vec());
+        }
+    }
+
+    let address = host.parse().ok().map(|address| match address {
+        IpAddr::V4(address) => address.octets().to_vec(),
+        IpAddr::V6(address) => address.octets().to_vec(),
+    });
+    let has_own_kind = if address.is_some() { !addresses.is_empty() } else { !names.is_empty() };
+    if !has_own_kind {
+        names.extend(certificate.subject().iter_common_name().next().and_then(|name| name.as_str().ok()));
+    }
+
+    let domain = host.split_once('.').filter(|_| address.is_none()).map(|(_, domain)| domain);
+    let matches = |name: &str| match name.strip_prefix("*.") {
+        Some(wildcard) => domain.is_some_and(|domain| domain.eq_ignore_ascii_case(wildcard)),
+        None => name.eq_ignore_ascii_case(host),
+    };
+    names.into_iter().any(matches) || address.is_some_and(|address| addresses.contains(&address))
+}
+
+impl ServerCertVerifier for Verifier {
+    fn verify_server_cert(
+        &self,
+        leaf: &CertificateDer<'_>,
+        intermediates: &[CertificateDer<'_>],
+        host: &ServerName<'_>,
+        _ocsp: &[u8],
+        now: UnixTime,
+    ) -> Result<ServerCertVerified, Error> {
+        let by_web_rules = ParsedCertificate::try_from(leaf).and_then(|leaf| {
+            verify_server_cert_signed_by_trust_anchor(&leaf, &self.roots, intermediates, now, self.algorithms.all)?;
+            if self.mode == Verify::Full { verify_server_name(&leaf, host) } else { Ok(()) }
+        });
+
+        if by_web_rules.is_err() {
+            self.check_plain_chain(leaf, intermediates, now)?;
+            if self.mode == Verify::Full && !is_for(&parse(leaf)?, &host.to_str()) {
+                return Err(CertificateError::NotValidForName.into());
+            }
+        }
+        Ok(ServerCertVerified::assertion())
+    }
+
+    fn verify_tls12_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let key = PublicKey::of(certificate).ok_or(CertificateError::BadEncoding)?;
+        let scheme = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == signed.scheme);
+        let is_valid = scheme.is_some_and(|(_, algorithms)| key.has_signed(message, signed.signature(), algorithms));
+        if is_valid { Ok(HandshakeSignatureValid::assertion()) } else { Err(CertificateError::BadSignature.into()) }
+    }
+
+    fn verify_tls13_signature(
+        &self,
+        message: &[u8],
+        certificate: &CertificateDer<'_>,
+        signed: &DigitallySignedStruct,
+    ) -> Result<HandshakeSignatureValid, Error> {
+        let key = PublicKey::of(certificate).ok_or(CertificateError::BadEncoding)?;
+        verify_tls13_signature_with_raw_key(message, &key.info, signed, &self.algorithms)
+    }
+
+    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
+        self.algorithms.supported_schemes()
+    }
+}
