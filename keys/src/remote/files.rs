@@ -2,8 +2,7 @@
 
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
-use consigner_base::pem::{self, PemError};
-use reqwest::Certificate;
+use consigner_base::pem::PemError;
 use std::fs::File;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -38,13 +37,6 @@ pub(super) fn text(what: &str, path: &Path) -> Result<Zeroizing<String>> {
         Ok(line) if !line.is_empty() && line.bytes().all(|byte| byte.is_ascii_graphic()) => Ok(line.to_owned().into()),
         Ok(_) | Err(_) => bail!("{} is not a {what}: not one line of printable text", path.display()),
     }
-}
-
-/// The certificates of a CA file.
-pub(super) fn authorities(what: &str, path: &Path) -> Result<Vec<Certificate>> {
-    let bundle = pem::certificates(path).map_err(|error| pem_error(what, error))?;
-    let malformed = |_| Error::new(format!("{} is not a {what}: a certificate is malformed", path.display()));
-    bundle.iter().map(|der| Certificate::from_der(der).map_err(malformed)).collect()
 }
 
 pub(super) fn pem_error(what: &str, error: PemError) -> Error {

@@ -5,6 +5,7 @@
 use super::breaker::Breaker;
 use super::failure::{CallError, Failure};
 use consigner_base::backoff::Backoff;
+use consigner_base::dial;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
 use tokio::time::Instant;
@@ -146,9 +147,9 @@ impl Guard {
     {
         self.admit(call)?;
         let began = Instant::now();
-        let result = match tokio::time::timeout(self.deadline, attempt()).await {
-            Ok(result) => result,
-            Err(_) => {
+        let result = match dial::timeout_without_lookups(self.deadline, Box::pin(attempt())).await {
+            Some(result) => result,
+            None => {
                 let hint = format!("is {} up, and reachable from this node?", self.endpoint);
                 Err(call.failed(Failure::TimedOut(self.deadline), hint, None))
             }

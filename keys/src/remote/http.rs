@@ -2,17 +2,15 @@
 
 use super::failure::{CallError, Failure, printable};
 use super::guard::{Call, retry_after};
-use consigner_base::error::one_line;
+use super::transport::{SendError, Transport};
 use reqwest::header::RETRY_AFTER;
-use reqwest::{ClientBuilder, RequestBuilder, Url};
+use reqwest::{Request, Url};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::net::IpAddr;
 use std::time::Duration;
 use zeroize::Zeroizing;
 
-/// Shorter than an attempt, to tell an unreachable server from a slow one.
-const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
 const INITIAL_BODY_BYTES: usize = 4 << 10;
 const CAUSE_CHARACTERS_MAX: usize = 500;
 
@@ -60,23 +58,20 @@ impl Refusal {
     }
 }
 
-pub(super) fn client_builder() -> ClientBuilder {
-    reqwest::Client::builder().tls_backend_rustls().connect_timeout(CONNECT_DEADLINE)
-}
-
 /// The JSON of a successful response, or the server's refusal. A connect timeout is reported as `on_timeout`.
 pub(super) async fn send<T: DeserializeOwned>(
-    request: RequestBuilder,
+    transport: &Transport,
+    request: Request,
     bytes_max: usize,
     on_timeout: Failure,
 ) -> Result<Result<T, Refusal>, RequestError> {
-    let broken = |error: reqwest::Error| {
-        let failure = if error.is_timeout() { on_timeout } else { Failure::Unreachable };
-        RequestError::new(failure, &one_line(&error.without_url()))
+    let broken = |error: SendError| {
+        let failure = if error.is_timeout { on_timeout } else { Failure::Unreachable };
+        RequestError::new(failure, &error.cause)
     };
-    let mut response = request.send().await.map_err(broken)?;
+    let mut response = transport.send(request).await.map_err(broken)?;
     let mut body = Zeroizing::new(Vec::with_capacity(INITIAL_BODY_BYTES));
-    while let Some(chunk) = response.chunk().await.map_err(broken)? {
+    while let Some(chunk) = response.chunk().await.map_err(|error| broken(error.into()))? {
         let length = body.len() + chunk.len();
         if length > bytes_max {
             let cause = format!("the answer is larger than {} MiB", bytes_max >> 20);

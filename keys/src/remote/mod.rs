@@ -17,6 +17,8 @@ mod guard_tests;
 #[cfg(feature = "rest")]
 pub(crate) mod http;
 mod settings;
+#[cfg(feature = "services")]
+mod transport;
 #[cfg(feature = "vault")]
 pub(crate) mod vault;
 

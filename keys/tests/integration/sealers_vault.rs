@@ -303,7 +303,7 @@ async fn a_namespace_has_its_own_keys() {
 #[tokio::test]
 #[ignore = "needs OpenBao"]
 async fn only_the_configured_authority_is_trusted_and_a_certificate_logs_in() {
-    let bao = Bao::start_tls();
+    let mut bao = Bao::start_tls();
     let (cert, key) = bao.client_certificate("signer");
     let (_, stranger_key) = bao.client_certificate("stranger");
     let auth = |role: Option<&str>, key: &Path| VaultAuth::Certificate {
@@ -337,6 +337,14 @@ async fn only_the_configured_authority_is_trusted_and_a_certificate_logs_in() {
         assert!(matches!(error.failure, Failure::Unreachable | Failure::CircuitOpen(_)), "{error}");
         assert!(error.to_string().contains("its certificate of the right CA?"), "{error}");
     }
+
+    // The server comes back under a new CA. A token that never expires leads to no new login.
+    let sealer = connect(&bao, VaultAuth::TokenText(root()), "signer");
+    sealer.generate(&CLUSTER).await.unwrap();
+    fs::remove_file(bao.folder().join("other-ca.pem")).unwrap();
+    bao.stop();
+    bao.start_again();
+    sealer.generate(&CLUSTER).await.unwrap();
 }
 
 fn root() -> zeroize::Zeroizing<String> {

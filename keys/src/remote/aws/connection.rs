@@ -5,7 +5,7 @@
 
 use super::super::failure::{CallError, Failure};
 use super::super::guard::{ATTEMPT_DEADLINE, Call, Guard, Workload};
-use super::errors;
+use super::{errors, http_client};
 use crate::remote::AwsConfig;
 use aws_config::retry::RetryConfig;
 use aws_config::timeout::TimeoutConfig;
@@ -194,6 +194,7 @@ impl AwsConfig {
         // Retries and timeout are for STS and SSO: one hanging request must not block every call.
         let timeouts = TimeoutConfig::builder().operation_attempt_timeout(ATTEMPT_DEADLINE).build();
         let mut loader = aws_config::defaults(BehaviorVersion::v2026_01_12())
+            .http_client(http_client::new())
             .retry_config(RetryConfig::standard())
             .timeout_config(timeouts);
         if let Some(region) = &self.region {

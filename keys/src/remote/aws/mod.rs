@@ -2,6 +2,7 @@
 
 mod connection;
 mod errors;
+mod http_client;
 pub(crate) mod relay;
 
 pub(crate) use connection::Connection;

@@ -7,6 +7,7 @@ use aws_sdk_kms::error::ConnectorError;
 use aws_smithy_runtime_api::client::http::{
     HttpConnector, HttpConnectorFuture, SharedHttpClient, SharedHttpConnector, http_client_fn,
 };
+use consigner_base::dial;
 use consigner_rules::primitives::ClusterId;
 use hyper_util::client::proxy::matcher::Matcher;
 use std::io;
@@ -71,7 +72,6 @@ enum Broken {
 /// The keyholder limits the bytes, and the caller the time.
 async fn relay(keyholder: &Keyholder, url: &str, signed: SignedDecrypt) -> Result<HttpResponse, Broken> {
     let mut socket = connect(url, &Matcher::from_env()).await?;
-    socket.set_nodelay(true)?;
     let mut request = Request::CallKms(signed);
     loop {
         let Answer::Kms(progress) = keyholder.ask(request).await? else {
@@ -103,11 +103,11 @@ async fn connect(url: &str, proxies: &Matcher) -> io::Result<TcpStream> {
         return Err(io::Error::other("an enclave calls KMS only over TLS; give an endpoint with https://"));
     };
     let address = format!("{host}:{}", endpoint.port_u16().unwrap_or(443));
-    let Some(proxy) = proxy else { return TcpStream::connect(address).await };
+    let Some(proxy) = proxy else { return dial::tcp(&address).await };
     let (Some("http"), Some(host)) = (proxy.uri().scheme_str(), proxy.uri().host()) else {
         return Err(io::Error::other("an enclave's call to KMS needs an HTTPS_PROXY with http://, or NO_PROXY"));
     };
-    let mut socket = TcpStream::connect(format!("{host}:{}", proxy.uri().port_u16().unwrap_or(80))).await?;
+    let mut socket = dial::tcp(&format!("{host}:{}", proxy.uri().port_u16().unwrap_or(80))).await?;
     let login = proxy.basic_auth().and_then(|value| value.to_str().ok());
     let login = login.map(|value| format!("Proxy-Authorization: {value}\r\n")).unwrap_or_default();
     socket.write_all(format!("CONNECT {address} HTTP/1.1\r\nHost: {address}\r\n{login}\r\n").as_bytes()).await?;

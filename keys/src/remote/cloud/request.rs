@@ -2,15 +2,15 @@
 
 use crate::remote::failure::Failure;
 use crate::remote::http::{self, Refusal, RequestError};
+use crate::remote::transport::Transport;
 use crate::remote::{SecretText, files};
-use consigner_base::bail;
-use consigner_base::error::{Error, one_line};
+use consigner_base::error::Error;
+use consigner_base::{bail, pem};
 use reqwest::header::HeaderValue;
-use reqwest::redirect::Policy;
-use reqwest::{Client, RequestBuilder, Url};
+use reqwest::{Certificate, Request, Url};
 use serde::de::DeserializeOwned;
 use std::net::Ipv4Addr;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
 /// A page of 1,000 secrets with all their labels fits; a secret has 64 KiB at most.
@@ -59,19 +59,21 @@ pub(crate) fn name<'t>(what: &str, text: &'t str, marks: &str) -> Result<&'t str
     bail!("{what}: \"{:.80}\" does not fit; allowed are letters, digits and {marks}", text.escape_debug().to_string())
 }
 
-/// A client for one server. It follows no redirect, which would carry credentials elsewhere.
-pub(super) fn client(server: &Url, ca: Option<&Path>) -> Result<Client, Error> {
-    let mut builder = http::client_builder().redirect(Policy::none());
-    if server.scheme() == "http" {
+/// A client for one server.
+pub(super) fn client(server: &Url, ca: Option<PathBuf>) -> Result<Transport, Error> {
+    let is_plain = server.scheme() == "http";
+    Transport::new(move |builder| match &ca {
         // A proxy could read plain HTTP, and no CA is needed.
-        builder = builder.no_proxy().tls_certs_only([]);
-    } else if let Some(file) = ca {
-        builder = builder.tls_certs_only(files::authorities("CA file", file)?);
-    }
-    builder.build().map_err(|error| {
-        let cause = one_line(&error);
-        Error::new(format!("HTTPS client: {cause}; install the system's CAs, or name a file in SSL_CERT_FILE"))
+        _ if is_plain => Ok(builder.no_proxy().tls_certs_only([])),
+        Some(file) => Ok(builder.tls_certs_only(authorities(file)?)),
+        None => Ok(builder),
     })
+}
+
+fn authorities(path: &Path) -> Result<Vec<Certificate>, Error> {
+    let bundle = pem::certificates(path).map_err(|error| files::pem_error("CA file", error))?;
+    let malformed = |_| Error::new(format!("{} is not a CA file: a certificate is malformed", path.display()));
+    bundle.iter().map(|der| Certificate::from_der(der).map_err(malformed)).collect()
 }
 
 /// A header value that logs leave out. `None` if it is not one line of text.
@@ -97,10 +99,13 @@ pub(super) fn form_encoded(text: &str) -> Zeroizing<String> {
 
 /// Sends a request that holds `secret`, and reads the JSON of the response.
 pub(super) async fn send<T: DeserializeOwned>(
-    request: RequestBuilder,
+    transport: &Transport,
+    request: Request,
     secret: Option<&SecretText>,
 ) -> Result<T, RequestError> {
-    http::send(request, ANSWER_BYTES_MAX, Failure::Unreachable).await?.map_err(|refusal| classify(&refusal, secret))
+    http::send(transport, request, ANSWER_BYTES_MAX, Failure::Unreachable)
+        .await?
+        .map_err(|refusal| classify(&refusal, secret))
 }
 
 /// Understands the error formats of Azure, Google and OAuth.

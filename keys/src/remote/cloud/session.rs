@@ -5,11 +5,12 @@ use crate::remote::SecretText;
 use crate::remote::failure::{CallError, Failure};
 use crate::remote::guard::{Call, Guard, Workload};
 use crate::remote::http::{self, RequestError};
+use crate::remote::transport::Transport;
 use consigner_base::bail;
 use consigner_base::error::Error;
 use consigner_base::time::now_secs;
 use reqwest::header::{AUTHORIZATION, CONTENT_TYPE, HeaderMap, HeaderValue};
-use reqwest::{Client, Url};
+use reqwest::{Method, Request, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -68,8 +69,8 @@ pub(crate) struct Hints<'a> {
 /// Calls one service, and logs in when it has to.
 pub(crate) struct Session {
     service: Service,
-    client: Client,
-    login_client: Client,
+    client: Transport,
+    login_client: Transport,
     guard: Guard,
     /// Held during a login, so that many calls wait for one.
     state: tokio::sync::Mutex<LoginState>,
@@ -92,8 +93,8 @@ struct Token {
 impl Session {
     /// Makes no request yet.
     pub(crate) fn new(service: Service) -> Result<Self, Error> {
-        let client = request::client(&service.address, service.ca.as_deref())?;
-        let login_client = request::client(&service.login.url, service.ca.as_deref())?;
+        let client = request::client(&service.address, service.ca.clone())?;
+        let login_client = request::client(&service.login.url, service.ca.clone())?;
         let [address, login] = [&service.address, &service.login.url].map(|url| url.origin().ascii_serialization());
         let endpoint = format!("{address} (with its login at {login})");
         let guard = Guard::new(service.label, endpoint, service.deadline, Workload::Bulk);
@@ -154,8 +155,11 @@ impl Session {
     }
 
     async fn send<T: DeserializeOwned>(&self, url: &Url, token: &Token) -> Result<T, RequestError> {
-        let request = self.client.get(url.clone()).headers(self.service.headers.clone());
-        let answer = request::send(request.header(AUTHORIZATION, &token.header), Some(&token.text)).await;
+        let mut request = Request::new(Method::GET, url.clone());
+        request.headers_mut().clone_from(&self.service.headers);
+        request.headers_mut().insert(AUTHORIZATION, token.header.clone());
+
+        let answer = request::send(&self.client, request, Some(&token.text)).await;
         if !is_rejected(&answer) {
             token.is_unverified.store(false, Ordering::Relaxed);
         }
@@ -217,17 +221,23 @@ impl Session {
                 let header = request::secret_header(&[&value.0]);
                 let header =
                     header.ok_or_else(|| RequestError::new(Failure::Refused, &format!("{name} is not one line")))?;
-                request::send(self.login_client.get(url.clone()).header(*name, header), is_secret.then_some(value))
-                    .await
+
+                let mut request = Request::new(Method::GET, url.clone());
+                request.headers_mut().insert(*name, header);
+                request::send(&self.login_client, request, is_secret.then_some(value)).await
             }
             Credential::Form { fields, secret_field, secret } => {
                 let secret = secret().map_err(|error| RequestError::new(Failure::Refused, &error.to_string()))?;
                 let plain = fields.iter().map(|(name, value)| format!("{name}={}&", *request::form_encoded(value)));
                 let form =
                     [plain.collect::<String>().as_str(), secret_field, "=", &request::form_encoded(&secret.0)].concat();
-                let request =
-                    self.login_client.post(url.clone()).header(CONTENT_TYPE, "application/x-www-form-urlencoded");
-                request::send(request.body(form), Some(&secret)).await
+
+                let mut request = Request::new(Method::POST, url.clone());
+                request
+                    .headers_mut()
+                    .insert(CONTENT_TYPE, HeaderValue::from_static("application/x-www-form-urlencoded"));
+                *request.body_mut() = Some(form.into());
+                request::send(&self.login_client, request, Some(&secret)).await
             }
         }
     }

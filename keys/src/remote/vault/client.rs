@@ -1,30 +1,27 @@
-//! The HTTP client for Vault: which servers it trusts, and how it sends a request.
+//! Sends requests to a Vault server.
 //!
 //! vaultrs builds the requests, and they are sent here. Its own client needs the system's CAs and trusts them beside the
 //! configured ones, follows redirects anywhere, hides `Retry-After`, and insists on fields that servers leave out.
 
 use super::errors;
 use super::pinned::Pins;
+use super::tls::{self, Trust};
 use crate::remote::failure::{CallError, Failure};
-use crate::remote::files::{self, pem_error};
 use crate::remote::guard::Call;
 use crate::remote::http::{self, Refusal, RequestError};
+use crate::remote::transport::Transport;
 use crate::remote::{VaultAuth, VaultConfig};
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
+use consigner_base::bail;
 use consigner_base::error::Error;
-use consigner_base::{bail, pem};
 use reqwest::redirect::Policy;
-use reqwest::{Identity, RequestBuilder, Url};
+use reqwest::{Request, Url};
 use rustify::Endpoint;
-use rustls::pki_types::PrivateKeyDer;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use std::error::Error as _;
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 use vaultrs::api::EndpointMiddleware;
-use zeroize::{Zeroize as _, Zeroizing};
+use zeroize::Zeroize as _;
 
 /// A standby redirects to the active server, which may have been renamed.
 const REDIRECTS_MAX: usize = 2;
@@ -57,7 +54,7 @@ pub(super) struct Data<T> {
 
 /// Sends requests to one server, with a token once it has one.
 pub(super) struct Client {
-    http: reqwest::Client,
+    http: Transport,
     address: String,
     headers: EndpointMiddleware,
     /// The deadline of an attempt, for errors.
@@ -67,8 +64,11 @@ pub(super) struct Client {
 impl Client {
     /// Reads the CA file, and the client certificate if that is the way to log in.
     pub(super) fn new(config: &VaultConfig, pins: Option<&Pins>, deadline: Duration) -> Result<Self, Error> {
-        let identity =
-            if let VaultAuth::Certificate { cert, key, .. } = &config.auth { Some(identity(cert, key)?) } else { None };
+        let identity = if let VaultAuth::Certificate { cert, key, .. } = &config.auth {
+            Some((cert.clone(), key.clone()))
+        } else {
+            None
+        };
         let namespace = config.namespace.clone();
         let headers = EndpointMiddleware { token: String::new(), version: "v1".to_owned(), wrap: None, namespace };
         Ok(Self { http: http_client(config, pins, identity)?, address: config.address.clone(), headers, deadline })
@@ -98,7 +98,7 @@ impl Client {
         let request = self.request(endpoint);
         let request = request
             .map_err(|error| RequestError::new(Failure::Refused, &error.to_string()).for_call(call, String::new()))?;
-        http::send(request, ANSWER_BYTES_MAX, Failure::TimedOut(self.deadline)).await.map_err(|error| {
+        http::send(&self.http, request, ANSWER_BYTES_MAX, Failure::TimedOut(self.deadline)).await.map_err(|error| {
             let hint = if error.failure == Failure::Malformed {
                 String::new()
             } else {
@@ -108,12 +108,12 @@ impl Client {
         })
     }
 
-    fn request(&self, endpoint: impl Endpoint) -> Result<RequestBuilder, Error> {
+    fn request(&self, endpoint: impl Endpoint) -> Result<Request, Error> {
         let mut request = endpoint.with_middleware(&self.headers).request(&self.address)?;
         if let Some(token) = request.headers_mut().get_mut("x-vault-token") {
             token.set_sensitive(true);
         }
-        Ok(RequestBuilder::from_parts(self.http.clone(), reqwest::Request::try_from(request)?))
+        Ok(Request::try_from(request)?)
     }
 
     pub(super) fn refused(&self, call: Call<'_>, permission: Permission<'_>, refusal: &Refusal) -> CallError {
@@ -151,58 +151,31 @@ pub(super) fn check(config: &VaultConfig, pins: Option<&Pins>) -> Result<(), Err
 fn http_client(
     config: &VaultConfig,
     pins: Option<&Pins>,
-    identity: Option<Identity>,
-) -> Result<reqwest::Client, Error> {
-    let secure = config.address.starts_with("https:");
-    let redirects = Policy::custom(move |attempt| {
-        // As Vault's own client: never from https to http.
+    identity: Option<(PathBuf, PathBuf)>,
+) -> Result<Transport, Error> {
+    let secure = Url::parse(&config.address).is_ok_and(|url| url.scheme() == "https");
+    let pins = pins.cloned();
+    let ca = config.ca.clone();
+
+    Transport::new(move |builder| {
+        let builder = builder.redirect(redirects(secure));
+        let trust = match &pins {
+            Some(pins) => Trust::Pins(pins.clone()),
+            // Without TLS no CA is needed, and a machine without any would refuse to build the client.
+            None if !secure && ca.is_none() => return Ok(builder.tls_certs_only([])),
+            None => Trust::authorities(ca.as_deref())?,
+        };
+        Ok(builder.tls_backend_preconfigured(tls::config(trust, identity.as_ref())?))
+    })
+}
+
+/// As Vault's own client: never from https to http.
+fn redirects(secure: bool) -> Policy {
+    Policy::custom(move |attempt| {
         if attempt.previous().len() > REDIRECTS_MAX || (secure && attempt.url().scheme() != "https") {
             attempt.stop()
         } else {
             attempt.follow()
         }
-    });
-    let mut builder = http::client_builder().redirect(redirects);
-    if let Some(pins) = pins {
-        builder = builder.tls_backend_preconfigured(pins.tls()?);
-    } else if let Some(path) = &config.ca {
-        builder = builder.tls_certs_only(files::authorities("CA file of the Vault server", path)?);
-    } else if !secure {
-        // Without TLS no CA is needed, and a machine without any would refuse to build the client.
-        builder = builder.tls_certs_only([]);
-    }
-    if let Some(identity) = identity {
-        builder = builder.identity(identity);
-    }
-    builder.build().map_err(|error| {
-        let mut problem = error.source().map_or_else(|| error.to_string(), ToString::to_string);
-        if secure && pins.is_none() && config.ca.is_none() {
-            problem.push_str("; if this system has no CA certificates, name the server's CA (ca, --vault-ca)");
-        }
-        Error::new(format!("Vault client: {problem}"))
     })
-}
-
-/// reqwest takes an identity as PEM only, so the checked chain and key are encoded again.
-fn identity(cert: &Path, key: &Path) -> Result<Identity, Error> {
-    let what = "private key for Vault";
-    let private = pem::private_key_in(key, &files::bytes(what, key)?).map_err(|error| pem_error(what, error))?;
-    let private = Zeroizing::new(private);
-    let what = "client certificate for Vault";
-    let chain = pem::certificates_in(cert, &files::bytes(what, cert)?).map_err(|error| pem_error(what, error))?;
-    let label = match &*private {
-        PrivateKeyDer::Pkcs1(_) => "RSA PRIVATE KEY",
-        PrivateKeyDer::Sec1(_) => "EC PRIVATE KEY",
-        PrivateKeyDer::Pkcs8(_) | _ => "PRIVATE KEY",
-    };
-    let mut sections: Vec<_> = chain.iter().map(|der| section("CERTIFICATE", der)).collect();
-    sections.push(section(label, private.secret_der()));
-    let text = Zeroizing::new(sections.iter().map(|section| section.as_str()).collect::<Vec<_>>().concat());
-    Identity::from_pem(text.as_bytes())
-        .map_err(|_| Error::new(format!("{} is not a {what}: certificate and key are not a PEM pair", cert.display())))
-}
-
-fn section(label: &str, der: &[u8]) -> Zeroizing<String> {
-    let body = Zeroizing::new(STANDARD.encode(der));
-    Zeroizing::new(["-----BEGIN ", label, "-----\n", &body, "\n-----END ", label, "-----\n"].concat())
 }

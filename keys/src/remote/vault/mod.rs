@@ -5,6 +5,7 @@ mod errors;
 mod login;
 mod pinned;
 mod session;
+mod tls;
 
 pub(crate) use client::Permission;
 pub(crate) use errors::{is_deleted, is_empty, is_lagging, mentions};

@@ -6,13 +6,8 @@
 use crate::remote::files;
 use consigner_base::error::{self, Context as _};
 use consigner_base::text;
-use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::crypto::{CryptoProvider, aws_lc_rs, verify_tls12_signature, verify_tls13_signature};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, SignatureScheme};
 use sha2::{Digest as _, Sha256};
 use std::path::Path;
-use std::sync::Arc;
 
 /// Certificates of one server.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,58 +41,8 @@ impl Pins {
         if pins.is_empty() { Err(format!("it does not name this server: add {server}")) } else { Ok(Self(pins)) }
     }
 
-    /// For the HTTP client.
-    pub(super) fn tls(&self) -> error::Result<ClientConfig> {
-        let provider = Arc::new(aws_lc_rs::default_provider());
-        let verifier = Pinned { pins: self.0.clone(), provider: Arc::clone(&provider) };
-        let config =
-            ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions().context("TLS")?;
-        Ok(config.dangerous().with_custom_certificate_verifier(Arc::new(verifier)).with_no_client_auth())
-    }
-}
-
-#[derive(Debug)]
-struct Pinned {
-    pins: Vec<[u8; 32]>,
-    provider: Arc<CryptoProvider>,
-}
-
-impl ServerCertVerifier for Pinned {
-    fn verify_server_cert(
-        &self,
-        certificate: &CertificateDer<'_>,
-        _intermediates: &[CertificateDer<'_>],
-        _name: &ServerName<'_>,
-        _ocsp: &[u8],
-        _now: UnixTime,
-    ) -> Result<ServerCertVerified, Error> {
-        let fingerprint: [u8; 32] = Sha256::digest(certificate).into();
-        if self.pins.contains(&fingerprint) {
-            return Ok(ServerCertVerified::assertion());
-        }
-        Err(Error::InvalidCertificate(CertificateError::ApplicationVerificationFailure))
-    }
-
-    fn verify_tls12_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls12_signature(message, certificate, signature, &self.provider.signature_verification_algorithms)
-    }
-
-    fn verify_tls13_signature(
-        &self,
-        message: &[u8],
-        certificate: &CertificateDer<'_>,
-        signature: &DigitallySignedStruct,
-    ) -> Result<HandshakeSignatureValid, Error> {
-        verify_tls13_signature(message, certificate, signature, &self.provider.signature_verification_algorithms)
-    }
-
-    fn supported_verify_schemes(&self) -> Vec<SignatureScheme> {
-        self.provider.signature_verification_algorithms.supported_schemes()
+    pub(super) fn contains(&self, certificate: &[u8]) -> bool {
+        self.0.contains(&Sha256::digest(certificate).into())
     }
 }
 

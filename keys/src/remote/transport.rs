@@ -1,0 +1,130 @@
+//! The HTTP client of all key services. It follows its TLS files, and outlasts a dead name server or address.
+
+use consigner_base::dial;
+use consigner_base::error::{Error, one_line};
+use hyper_util::client::proxy::matcher::Matcher;
+use reqwest::dns::{Addrs, Name, Resolve, Resolving};
+use reqwest::redirect::Policy;
+use reqwest::{Client, ClientBuilder, Request, Response};
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Shorter than an attempt, to tell an unreachable server from a slow one. A host's addresses share it.
+const CONNECT_DEADLINE: Duration = Duration::from_secs(3);
+
+/// How long a client that works is used before its files are read again.
+const CLIENT_LIFE: Duration = Duration::from_secs(30);
+
+/// Adds a service's settings to the common ones, and reads its CA and certificate files.
+type Configure = dyn Fn(ClientBuilder) -> Result<ClientBuilder, Error> + Send + Sync;
+
+/// Why a request got no complete response.
+#[derive(Debug, thiserror::Error)]
+#[error("{cause}")]
+pub(super) struct SendError {
+    pub(super) is_timeout: bool,
+    pub(super) cause: String,
+}
+
+impl From<reqwest::Error> for SendError {
+    fn from(error: reqwest::Error) -> Self {
+        Self { is_timeout: error.is_timeout(), cause: one_line(&error.without_url()) }
+    }
+}
+
+pub(super) struct Transport {
+    configure: Arc<Configure>,
+    proxies: Matcher,
+    current: Mutex<Current>,
+}
+
+struct Current {
+    client: Client,
+    rebuild_at: Instant,
+}
+
+impl Transport {
+    /// Calls `configure` now, after each failed request, and from time to time. Unless that says otherwise, no redirect
+    /// is followed: it would carry credentials elsewhere.
+    pub(super) fn new(
+        configure: impl Fn(ClientBuilder) -> Result<ClientBuilder, Error> + Send + Sync + 'static,
+    ) -> Result<Self, Error> {
+        let current = Current { client: build(&configure)?, rebuild_at: Instant::now() + CLIENT_LIFE };
+        Ok(Self { configure: Arc::new(configure), proxies: Matcher::from_env(), current: Mutex::new(current) })
+    }
+
+    pub(super) async fn send(&self, request: Request) -> Result<Response, SendError> {
+        let proxy = request.url().as_str().parse().ok().and_then(|uri| self.proxies.intercept(&uri));
+        let host = proxy.as_ref().map_or(request.url().host_str(), |proxy| proxy.uri().host());
+        let name = any_port(host.unwrap_or_default());
+
+        // The first lookup may take longer than a connect is allowed to. A proxy's may fail: not every client uses it.
+        if let Err(error) = dial::prepare(&name).await
+            && proxy.is_none()
+        {
+            return Err(SendError { is_timeout: false, cause: error.to_string() });
+        }
+
+        self.rebuild_if_due().await;
+        let client = self.current().client.clone();
+        let response = client.execute(request).await.inspect_err(|_| self.current().rebuild_at = Instant::now())?;
+
+        if let Some(peer) = response.remote_addr() {
+            dial::prefer(&name, SocketAddr::new(peer.ip(), 0));
+        }
+        Ok(response)
+    }
+
+    async fn rebuild_if_due(&self) {
+        {
+            let mut current = self.current();
+            if Instant::now() < current.rebuild_at {
+                return;
+            }
+            current.rebuild_at = Instant::now() + CLIENT_LIFE;
+        }
+
+        let configure = Arc::clone(&self.configure);
+        match tokio::task::spawn_blocking(move || build(&*configure)).await {
+            Ok(Ok(client)) => self.current().client = client,
+            Ok(Err(error)) => {
+                tracing::warn!(%error, "a TLS file of a key service is unusable; keeping the last good one")
+            }
+            Err(_shutting_down) => {}
+        }
+    }
+
+    fn current(&self) -> MutexGuard<'_, Current> {
+        self.current.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn build(configure: &Configure) -> Result<Client, Error> {
+    let common = Client::builder()
+        .tls_backend_rustls()
+        .connect_timeout(CONNECT_DEADLINE)
+        .dns_resolver(Resolver)
+        .redirect(Policy::none());
+
+    configure(common)?.build().map_err(|error| {
+        let cause = one_line(&error);
+        Error::new(format!("HTTPS client: {cause}; install the system's CAs, or name a file in SSL_CERT_FILE"))
+    })
+}
+
+/// reqwest tells its resolver no port, and fills it in afterwards.
+fn any_port(host: &str) -> String {
+    format!("{host}:0")
+}
+
+struct Resolver;
+
+impl Resolve for Resolver {
+    fn resolve(&self, name: Name) -> Resolving {
+        Box::pin(async move {
+            let addresses = dial::resolve(&any_port(name.as_str())).await?;
+            Ok(Box::new(addresses.into_iter()) as Addrs)
+        })
+    }
+}
