@@ -1,7 +1,7 @@
 //! The logins of Microsoft Entra ID: a client secret, a managed identity, a workload identity.
 
 use super::request::{self, Variables};
-use super::session::{Credential, Login, MakeSecret, Service};
+use super::session::{AZURE_METADATA_HEADER, Credential, Login, MakeSecret, Service};
 use crate::remote::{AzureAuthMode, AzureVault, ClientSecret, SecretText, files, http};
 use consigner_base::error::Error;
 use reqwest::Url;
@@ -119,7 +119,11 @@ impl Identity<'_> {
                         &["metadata", "identity", "oauth2", "token"],
                         "2018-02-01",
                     ),
-                    Credential::Header { name: "metadata", value: "true".to_owned().into(), is_secret: false },
+                    Credential::Header {
+                        name: AZURE_METADATA_HEADER,
+                        value: "true".to_owned().into(),
+                        is_secret: false,
+                    },
                 )
             }
         };

@@ -26,6 +26,8 @@ const RENEWAL_MARGIN: Duration = Duration::from_secs(300);
 const LIFETIME_MAX: Duration = Duration::from_secs(3600);
 /// How long a refused login is not repeated, so that a wrong secret is not tried once for each key.
 const REFUSAL_KEPT: Duration = Duration::from_secs(30);
+/// The header that Azure's Instance Metadata Service asks for.
+pub(super) const AZURE_METADATA_HEADER: &str = "metadata";
 
 /// How to request an access token.
 pub(crate) struct Login {
@@ -44,6 +46,20 @@ pub(super) enum Credential {
     Form { fields: Vec<(&'static str, String)>, secret_field: &'static str, secret: MakeSecret },
     /// A header for the metadata service of this machine.
     Header { name: &'static str, value: SecretText, is_secret: bool },
+}
+
+impl Credential {
+    /// What a failure means if it is that of a login.
+    fn interpret(&self, failure: Failure) -> Failure {
+        match (self, failure) {
+            // A metadata service fails for a minute while it starts or is updated, and Azure's answers 404 until a new
+            // identity has reached it. Both are waited out like a quota.
+            (Self::Header { .. }, Failure::Service)
+            | (Self::Header { name: AZURE_METADATA_HEADER, .. }, Failure::NotFound) => Failure::Throttled,
+            (_, Failure::Refused | Failure::Denied | Failure::NotFound) => Failure::Unauthenticated,
+            _ => failure,
+        }
+    }
 }
 
 /// A service and its login.
@@ -198,14 +214,11 @@ impl Session {
 
     async fn log_in(&self, is_unverified: bool) -> Result<Arc<Token>, RequestError> {
         let began = Instant::now();
-        let mut response = self.ask_for_token().await;
-        if let Err(RequestError {
-            failure: failure @ (Failure::Refused | Failure::Denied | Failure::NotFound), ..
-        }) = &mut response
-        {
-            *failure = Failure::Unauthenticated;
-        }
-        let response = response?;
+        let response = self.ask_for_token().await.map_err(|mut error| {
+            error.failure = self.service.login.credential.interpret(error.failure);
+            error
+        })?;
+
         let renew_at = began + response.useful_life(now_secs());
         let text = response.access_token;
         let header = request::secret_header(&["Bearer ", &text.0]).filter(|_| !text.0.is_empty());
@@ -289,6 +302,20 @@ impl TokenResponse {
 mod tests {
     use super::*;
     use serde_json::json;
+
+    #[test]
+    fn a_metadata_service_that_is_not_ready_is_waited_for() {
+        for (name, failure, meaning) in [
+            (AZURE_METADATA_HEADER, Failure::Service, Failure::Throttled),
+            (AZURE_METADATA_HEADER, Failure::NotFound, Failure::Throttled),
+            (AZURE_METADATA_HEADER, Failure::Refused, Failure::Unauthenticated),
+            ("metadata-flavor", Failure::Service, Failure::Throttled),
+            ("metadata-flavor", Failure::NotFound, Failure::Unauthenticated),
+        ] {
+            let credential = Credential::Header { name, value: String::new().into(), is_secret: false };
+            assert_eq!(credential.interpret(failure), meaning, "{name}: {failure}");
+        }
+    }
 
     #[test]
     fn a_token_is_renewed_before_it_ends() {
