@@ -4,6 +4,7 @@ use crate::config::SourceConfig;
 use consigner_keys::source::{
     Candidate, KeyConfigSource, Leftover, LeftoverSearch, LoosePermissions, Material, SourceError,
 };
+use std::collections::HashSet;
 
 /// The result of reading all sources.
 #[derive(Default)]
@@ -33,6 +34,11 @@ pub struct SourceRead {
 
 /// Reads all sources; `loose` decides about files that other users can read.
 pub async fn gather(config: &SourceConfig, loose: LoosePermissions) -> Gathered {
+    gather_except(config, loose, &HashSet::new()).await
+}
+
+/// As [`gather`], but without the files and secrets whose origins are in `skip`.
+pub(crate) async fn gather_except(config: &SourceConfig, loose: LoosePermissions, skip: &HashSet<String>) -> Gathered {
     let mut gathered = Gathered::default();
     if let Some(directory) = config.key_config.clone() {
         let source = directory.display().to_string();
@@ -52,7 +58,8 @@ pub async fn gather(config: &SourceConfig, loose: LoosePermissions) -> Gathered 
         tokio::task::spawn_blocking(move || search.run(keystores, key_config)).await.unwrap_or_default();
 
     // Boxed: the futures of the AWS SDK nest so deeply that every caller would reach the compiler's recursion limit.
-    Box::pin(remote(config, &mut gathered)).await;
+    Box::pin(remote(config, skip, &mut gathered)).await;
+    gathered.candidates.retain(|candidate| !skip.contains(&candidate.origin));
     gathered
 }
 
@@ -60,25 +67,25 @@ pub async fn gather(config: &SourceConfig, loose: LoosePermissions) -> Gathered 
     not(any(feature = "aws", feature = "azure", feature = "gcp", feature = "vault")),
     expect(unused_variables, reason = "no remote source")
 )]
-async fn remote(config: &SourceConfig, gathered: &mut Gathered) {
+async fn remote(config: &SourceConfig, skip: &HashSet<String>, gathered: &mut Gathered) {
     #[cfg(feature = "aws")]
     if let Some(source) = &config.aws_secrets {
-        gathered.take("AWS Secrets Manager".to_owned(), Some("aws-bulk-loading"), source.read().await);
+        gathered.take("AWS Secrets Manager".to_owned(), Some("aws-bulk-loading"), source.read(skip).await);
     }
     #[cfg(feature = "azure")]
     if let Some(source) = &config.azure_vault {
         let name = format!("Azure Key Vault {}", source.vault.name);
-        gathered.take(name, Some("azure-bulk-loading"), source.read().await);
+        gathered.take(name, Some("azure-bulk-loading"), source.read(skip).await);
     }
     #[cfg(feature = "gcp")]
     if let Some(source) = &config.gcp_secrets {
         let name = format!("GCP Secret Manager of {}", source.project.id);
-        gathered.take(name, Some("gcp-bulk-loading"), source.read().await);
+        gathered.take(name, Some("gcp-bulk-loading"), source.read(skip).await);
     }
     #[cfg(feature = "vault")]
     if let Some(source) = &config.vault_kv {
         let name = format!("{}/{}/{}", source.vault.address, source.mount, source.path);
-        gathered.take(name, None, source.read().await);
+        gathered.take(name, None, source.read(skip).await);
     }
 }
 

@@ -15,7 +15,7 @@ use aws_sdk_secretsmanager::Client;
 use aws_sdk_secretsmanager::types::{ApiErrorType, Filter, FilterNameStringType, SecretListEntry};
 use consigner_base::error::Error;
 use futures::stream::{self, StreamExt as _};
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use zeroize::Zeroizing;
 
 /// Label of the metrics.
@@ -35,14 +35,14 @@ const PAGE_MAX: i32 = 100;
 const CONCURRENCY: usize = 4;
 
 impl AwsSecretsSource {
-    /// Lists and fetches. The candidates come in the order of the list.
-    pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
+    /// Fetches the listed secrets, except `skip`. The candidates come in the order of the list.
+    pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
         let credentials = self
             .access_key
             .as_ref()
             .map(|(id, secret)| Credentials::new(id.0.as_str(), secret.0.as_str(), None, None, "command line"));
         let manager = Manager::connect(&self.aws, credentials).await.map_err(secrets::setup_failed)?;
-        let names = paging::list(|next| manager.page(self, next)).await?;
+        let names = paging::list(skip, |next| manager.page(self, next)).await?;
         let batches: Vec<Vec<String>> = names.chunks(BATCH_MAX).map(<[String]>::to_vec).collect();
         let fetched = stream::iter(batches).map(|batch| manager.fetch_all(batch)).buffered(CONCURRENCY);
         Ok(fetched.collect::<Vec<_>>().await.into_iter().flatten().collect())

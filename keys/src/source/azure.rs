@@ -15,6 +15,7 @@ use consigner_base::error::Error;
 use reqwest::Url;
 use serde::Deserialize;
 use serde_json::Value;
+use std::collections::HashSet;
 
 //= Azure Key Vault REST API 7.4, "Get Secrets" and "Get Secret".
 const VERSION: (&str, &str) = ("api-version", "7.4");
@@ -32,10 +33,10 @@ impl AzureVaultSource {
         azure::service(&self.vault, &request::variable).map(drop)
     }
 
-    /// Lists and fetches. A secret that cannot be read becomes a candidate that says why.
-    pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
+    /// Fetches the listed secrets, except `skip`. A secret that cannot be read becomes a candidate that says why.
+    pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
         let client = Client::new(&self.vault).map_err(setup_failed)?;
-        let names = paging::list(|next| client.page(&self.tags, next)).await?;
+        let names = paging::list(skip, |next| client.page(&self.tags, next)).await?;
         Ok(cloud::fetch_all(&client, names).await)
     }
 }

@@ -1,9 +1,8 @@
 //! Fetches secrets from Azure Key Vault or GCP Secret Manager, with one request for each.
 
-use super::error::SourceError;
 use super::{Candidate, secrets};
+use crate::remote::CallError;
 use crate::remote::cloud::request;
-use crate::remote::{CallError, Failure};
 use futures::stream::{self, StreamExt as _};
 use std::collections::BTreeMap;
 
@@ -30,12 +29,7 @@ pub(super) async fn fetch(store: &impl Store, name: &str) -> Vec<Candidate> {
         let origin = format!("{:.80}", name.escape_debug().to_string());
         return vec![secrets::invalid(&origin, &error.to_string())];
     }
-    store.keys(name).await.unwrap_or_else(|error| {
-        // A secret may stay disabled or deleted for years: no reason to fetch all the others again and again.
-        let is_transient =
-            error.failure.is_transient() && !matches!(error.failure, Failure::Disabled | Failure::NotFound);
-        vec![Candidate::failed(name, None, SourceError::Remote { error: Box::new(error), is_transient })]
-    })
+    store.keys(name).await.unwrap_or_else(|error| vec![Candidate::failed(name, None, error.into())])
 }
 
 /// The keys in the value of a secret, which may have been uploaded from a file of any editor.

@@ -15,6 +15,7 @@ use base64::engine::general_purpose::STANDARD;
 use consigner_base::error::Error;
 use serde::Deserialize;
 use serde_json::Value;
+use std::collections::HashSet;
 use zeroize::Zeroizing;
 
 const LIST_HINTS: Hints<'_> = Hints {
@@ -32,10 +33,10 @@ impl GcpSecretsSource {
         gcp::service(&self.project, &request::variable).map(drop)
     }
 
-    /// Lists and fetches. A secret that cannot be read becomes a candidate that says why.
-    pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
+    /// Fetches the listed secrets, except `skip`. A secret that cannot be read becomes a candidate that says why.
+    pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
         let client = Client::new(&self.project).map_err(setup_failed)?;
-        let names = paging::list(|next| client.page(self.filter.as_deref(), next)).await?;
+        let names = paging::list(skip, |next| client.page(self.filter.as_deref(), next)).await?;
         Ok(cloud::fetch_all(&client, names).await)
     }
 }

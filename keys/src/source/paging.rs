@@ -18,8 +18,11 @@ pub(super) struct Page {
     pub(super) next: Option<String>,
 }
 
-/// The names on all pages. `get_page` takes the previous page's `next`.
-pub(super) async fn list<F>(get_page: impl Fn(Option<String>) -> F) -> Result<Vec<String>, SourceError>
+/// The names on all pages, except `skip`. `get_page` takes the previous page's `next`.
+pub(super) async fn list<F>(
+    skip: &HashSet<String>,
+    get_page: impl Fn(Option<String>) -> F,
+) -> Result<Vec<String>, SourceError>
 where
     F: Future<Output = Result<Page, CallError>>,
 {
@@ -27,7 +30,7 @@ where
     let too_slow = |_| SourceError::Invalid(format!("the list of secrets takes more than {DEADLINE:?}"));
     let mut names = Vec::new();
     // A secret may come twice if the list changes between two pages.
-    let mut seen = HashSet::new();
+    let mut seen = skip.clone();
     let mut next = None;
     for _ in 0..PAGES_MAX {
         let page = tokio::time::timeout_at(deadline, get_page(next.clone())).await.map_err(too_slow)??;

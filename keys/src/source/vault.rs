@@ -14,7 +14,7 @@ use futures::stream::{self, StreamExt as _};
 use serde::de::{IgnoredAny, MapAccess, SeqAccess, Visitor};
 use serde::{Deserialize, Deserializer};
 use serde_json::Value;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,8 +40,8 @@ const FIELD: &str = "value";
 
 impl VaultKvSource {
     /// Lists and reads recursively. Takes the field `value` of each secret, or every field if it has none of that name.
-    /// Must be called on a runtime.
-    pub async fn read(&self) -> Result<Vec<Candidate>, SourceError> {
+    /// Leaves out those whose `MOUNT/PATH` is in `skip`. Must be called on a runtime.
+    pub async fn read(&self, skip: &HashSet<String>) -> Result<Vec<Candidate>, SourceError> {
         let mount = self.mount.trim_matches('/');
         let path = self.path.trim_matches('/');
         if !vault::is_path(mount) || !(path.is_empty() || vault::is_path(path)) {
@@ -50,11 +50,13 @@ impl VaultKvSource {
         let session = Session::open(self.vault.clone(), None, SERVICE, ATTEMPT_DEADLINE, Workload::Bulk);
         let session = session.map_err(secrets::setup_failed)?;
         let engine = Engine { session: &session, mount };
-        let secrets = engine.list_below(path.to_owned()).await?;
+        let mut secrets = engine.list_below(path.to_owned()).await?;
         if secrets.is_empty() {
             engine.check_version().await?;
             tracing::warn!(mount = engine.mount, path = self.path, "this folder of Vault holds no secrets");
         }
+
+        secrets.retain(|path| !skip.contains(&format!("{mount}/{path}")));
         let read = stream::iter(secrets).map(|path| engine.read_any(path)).buffered(CONCURRENCY);
         Ok(read.collect::<Vec<_>>().await.into_iter().flatten().collect())
     }

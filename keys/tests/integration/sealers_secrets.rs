@@ -7,6 +7,7 @@ use consigner_keys::remote::{AwsConfig, VaultAuth, VaultConfig};
 use consigner_keys::source::{AwsSecretsSource, VaultKvSource};
 use consigner_keys::{AwsKmsConfig, AwsKmsSealer, Sealer, VaultTransitConfig, VaultTransitSealer};
 use consigner_testkit::process::in_child;
+use std::collections::HashSet;
 use std::io::Write;
 use std::sync::{Arc, Mutex};
 use zeroize::Zeroizing;
@@ -96,7 +97,7 @@ async fn nothing_that_is_said_shows_a_secret() {
     let (data_key, open) = kms.generate(&CLUSTER).await.unwrap();
     let again = kms.unwrap(&data_key, &CLUSTER).await.unwrap();
     let source = AwsSecretsSource { aws: access, ..AwsSecretsSource::default() };
-    let candidates = source.read().await.unwrap();
+    let candidates = source.read(&HashSet::new()).await.unwrap();
     assert_eq!(candidates.len(), 1);
     said += &format!("{kms:?} {data_key:?} {open:?} {again:?} {source:?} {candidates:?}");
 
@@ -109,7 +110,7 @@ async fn nothing_that_is_said_shows_a_secret() {
     let (data_key, open) = transit.generate(&CLUSTER).await.unwrap();
     transit.unwrap(&data_key, &CLUSTER).await.unwrap();
     let source = VaultKvSource { vault, mount: "secret".into(), path: String::new() };
-    let candidates = source.read().await.unwrap();
+    let candidates = source.read(&HashSet::new()).await.unwrap();
     assert_eq!(candidates.len(), 1, "{candidates:?}");
     said += &format!("{transit:?} {data_key:?} {open:?} {source:?} {candidates:?}");
 

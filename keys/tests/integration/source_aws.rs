@@ -12,6 +12,7 @@ use consigner_rules::PublicKey;
 use consigner_testkit::process::in_child;
 use consigner_testkit::server::Server;
 use std::collections::BTreeSet;
+use std::collections::HashSet;
 
 const REGION: &str = "us-east-1";
 const KEYS: [(&str, &str); 2] = [("AWS_ACCESS_KEY_ID", "node"), ("AWS_SECRET_ACCESS_KEY", "node")];
@@ -90,7 +91,9 @@ async fn secrets_are_found_by_name_and_tags_and_hold_one_or_many_keys() {
     moto.put("other/three", &key(3), &[("team", "a"), ("net", "main")]).await;
     moto.put("unrelated", "password", &[]).await;
 
-    let read = async |prefixes: &[&str], tags: &[(&str, &str)]| moto.source(prefixes, tags).read().await.unwrap();
+    let read = async |prefixes: &[&str], tags: &[(&str, &str)]| {
+        moto.source(prefixes, tags).read(&HashSet::new()).await.unwrap()
+    };
     let all = read(&["validators/"], &[]).await;
     assert_eq!(all.len(), 202);
     assert_eq!(found(&all), [1, 2].into_iter().chain(100..300).map(public_key).collect());
@@ -117,7 +120,7 @@ async fn more_secrets_than_a_page_are_all_found_and_bad_ones_do_not_stop_the_oth
     moto.admin.create_secret().name("v/binary").secret_binary(Blob::new([1, 2])).send().await.unwrap();
     moto.put("v/blank", " ", &[]).await;
     moto.put("v/zero", &"0".repeat(64), &[]).await;
-    let candidates = moto.source(&["v/"], &[]).read().await.unwrap();
+    let candidates = moto.source(&["v/"], &[]).read(&HashSet::new()).await.unwrap();
     assert_eq!(found(&candidates), (0..130).map(public_key).collect());
     let mut failed: Vec<String> = errors(candidates).into_iter().map(|(origin, _)| origin).collect();
     failed.sort();
@@ -173,7 +176,7 @@ async fn without_the_right_to_fetch_many_at_once_secrets_are_fetched_one_by_one(
             _ => Reply::Json(400, denied.into()),
         }
     });
-    let candidates = source(&server.address(), &[], &[]).read().await.unwrap();
+    let candidates = source(&server.address(), &[], &[]).read(&HashSet::new()).await.unwrap();
     assert_eq!(candidates.len(), 3);
     let failed = errors(candidates);
     let [(origin, error @ SourceError::Remote { .. })] = &failed[..] else { panic!("{failed:?}") };
@@ -188,7 +191,7 @@ async fn a_list_that_is_refused_is_an_error_of_the_whole_source() {
         return;
     }
     let server = Fake::start(|_, _| Reply::Json(400, r#"{"__type":"AccessDeniedException","message":"no"}"#.into()));
-    let error = source(&server.address(), &["v/"], &[]).read().await.unwrap_err();
+    let error = source(&server.address(), &["v/"], &[]).read(&HashSet::new()).await.unwrap_err();
     let text = error.to_string();
     assert!(text.contains("secretsmanager:ListSecrets for names [\"v/\"] and tags []"), "{text}");
     assert!(text.contains("allow the IAM action secretsmanager:ListSecrets"), "{text}");
@@ -214,7 +217,7 @@ async fn throttling_fails_no_secret() {
         };
         Reply::Json(200, answer.to_string())
     });
-    let candidates = source(&server.address(), &[], &[]).read().await.unwrap();
+    let candidates = source(&server.address(), &[], &[]).read(&HashSet::new()).await.unwrap();
     assert_eq!(found(&candidates), (0..45).map(public_key).collect(), "{candidates:?}");
 }
 
@@ -227,7 +230,7 @@ async fn what_a_filter_cannot_hold_is_not_sent() {
     let names: Vec<String> = (0..12).map(|index| format!("k{index}")).collect();
     let mut tags = vec![("büro", "!a"), ("k", "")];
     tags.extend(names.iter().map(|name| (name.as_str(), "x,y")));
-    assert!(source(&server.address(), &["v/", "!w"], &tags).read().await.unwrap().is_empty());
+    assert!(source(&server.address(), &["v/", "!w"], &tags).read(&HashSet::new()).await.unwrap().is_empty());
     let body: serde_json::Value = serde_json::from_str(&server.requests()[0].body).unwrap();
     let keys = ["k", "k0", "k1", "k2", "k3", "k4", "k5", "k6", "k7", "k8"];
     assert_eq!(body["Filters"], serde_json::json!([{"Key": "tag-key", "Values": keys}]));

@@ -6,6 +6,7 @@ use consigner_keys::source::{RemoteSecret, VaultKvSource, VaultSecretAuth, Vault
 use consigner_keys::{Candidate, Material, SecretKey, SourceError};
 use consigner_rules::PublicKey;
 use std::collections::BTreeSet;
+use std::collections::HashSet;
 use std::ops::Add as _;
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -57,7 +58,7 @@ async fn everything_below_a_folder_is_found() {
     put(&bao, "secret/validators/deleted", &[&value(9)]);
     bao.run(&["kv", "delete", "secret/validators/deleted"]);
 
-    let candidates = source(&bao, "root", "/validators/").read().await.unwrap();
+    let candidates = source(&bao, "root", "/validators/").read(&HashSet::new()).await.unwrap();
     assert_eq!(found(&candidates), (1..8).map(public_key).collect());
     assert_eq!(candidates.len(), 7, "a deleted secret is none: {candidates:?}");
     let origins: Vec<&str> = candidates.iter().map(|candidate| candidate.origin.as_str()).collect();
@@ -69,7 +70,7 @@ async fn everything_below_a_folder_is_found() {
     ] {
         assert!(origins.contains(&origin), "{origins:?}");
     }
-    let all = source(&bao, "root", "").read().await.unwrap();
+    let all = source(&bao, "root", "").read(&HashSet::new()).await.unwrap();
     assert_eq!(found(&all), (1..9).map(public_key).collect());
 }
 
@@ -91,7 +92,7 @@ async fn bad_secrets_do_not_stop_the_others_and_say_why() {
          path \"secret/data/v/secret\" { capabilities = [\"deny\"] }",
     );
     let token = bao.field("token", &["token", "create", "-policy=reader"]);
-    let candidates = source(&bao, &token, "v").read().await.unwrap();
+    let candidates = source(&bao, &token, "v").read(&HashSet::new()).await.unwrap();
     assert_eq!(found(&candidates), [public_key(1)].into());
     let mut failed = errors(candidates);
     failed.sort_by(|one, other| one.0.cmp(&other.0));
@@ -102,10 +103,10 @@ async fn bad_secrets_do_not_stop_the_others_and_say_why() {
     assert!(texts[2].starts_with("secret/v/text: the secret is not usable"), "{texts:?}");
     assert!(!format!("{failed:?}").contains("password"), "an error shows the secret");
 
-    let error = source(&bao, &token, "w").read().await.unwrap_err();
+    let error = source(&bao, &token, "w").read(&HashSet::new()).await.unwrap_err();
     assert!(error.to_string().contains("path \"secret/metadata/w\" { capabilities = [\"list\"] }"), "{error}");
     for path in ["..", "a/../b", "a//b"] {
-        let error = source(&bao, "root", path).read().await.unwrap_err();
+        let error = source(&bao, "root", path).read(&HashSet::new()).await.unwrap_err();
         assert!(matches!(error, SourceError::Invalid(_)), "{error}");
     }
 }
@@ -187,8 +188,8 @@ async fn a_known_server_is_trusted_by_its_fingerprint() {
 #[ignore = "needs OpenBao"]
 async fn an_empty_folder_is_no_failure_but_another_engine_is() {
     let bao = Bao::start();
-    assert!(source(&bao, "root", "nothing/yet").read().await.unwrap().is_empty());
-    assert!(source(&bao, "root", "").read().await.unwrap().is_empty());
+    assert!(source(&bao, "root", "nothing/yet").read(&HashSet::new()).await.unwrap().is_empty());
+    assert!(source(&bao, "root", "").read(&HashSet::new()).await.unwrap().is_empty());
 
     bao.run(&["secrets", "enable", "-path=old", "-version=1", "kv"]);
     put(&bao, "old/v/one", &[&format!("value={}", key(1))]);
@@ -200,7 +201,8 @@ async fn an_empty_folder_is_no_failure_but_another_engine_is() {
         ("transit", "root", "transit is an engine of type \"transit\""),
         ("nowhere", "root", "is its engine mounted?"),
     ] {
-        let error = VaultKvSource { mount: mount.into(), ..source(&bao, token, "v") }.read().await.unwrap_err();
+        let error =
+            VaultKvSource { mount: mount.into(), ..source(&bao, token, "v") }.read(&HashSet::new()).await.unwrap_err();
         assert!(error.to_string().contains(expected), "{expected}: {error}");
     }
     let failed = errors(fetch_vault_secret(&spec(&bao, "/v1/old/data/v/one", "value", "root")).await);
@@ -217,7 +219,7 @@ async fn a_rate_limit_fails_no_secret() {
     bao.run(&["write", "sys/quotas/rate-limit/slow", "path=secret/", "rate=3", "interval=1s"]);
     for says_how_long in [false, true] {
         bao.run(&["write", "sys/quotas/config", &format!("enable_rate_limit_response_headers={says_how_long}")]);
-        let candidates = source(&bao, "root", "v").read().await.unwrap();
+        let candidates = source(&bao, "root", "v").read(&HashSet::new()).await.unwrap();
         assert_eq!(found(&candidates), (0..8).map(public_key).collect(), "{candidates:?}");
     }
 }

@@ -13,6 +13,7 @@ use consigner_keys::source::{
 use consigner_testkit::process::in_child;
 use mock::{CLIENT_SECRET, TOKEN, is_login, reply};
 use serde_json::json;
+use std::collections::HashSet;
 use std::error::Error as _;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -87,7 +88,7 @@ async fn expect(candidates: Vec<Candidate>, expected: &[(&str, &str)]) {
         let what =
             if let Outcome::Failed(error) = &one.outcome { told(error) } else { format!("key {}", index.unwrap()) };
         let is_read_again = matches!(&one.outcome, Outcome::Failed(SourceError::Remote { is_transient: true, .. }));
-        assert!(!(is_read_again && *origin == "disabled"), "{what}");
+        assert!(is_read_again || *origin != "disabled", "{what}");
         let what = one.warnings.iter().fold(what, |what, warning| format!("{what}; {warning}"));
         assert!(one.origin.ends_with(origin) && what.contains(words), "{}: {what}", one.origin);
     }
@@ -111,7 +112,7 @@ async fn a_vault_is_read_page_by_page_with_one_login() {
         ("expired", "key 6; the secret expired has expired"),
         ("damaged", "makes no sense"),
     ];
-    expect(azure(&address).read().await.unwrap(), &expected).await;
+    expect(azure(&address).read(&HashSet::new()).await.unwrap(), &expected).await;
 }
 
 #[tokio::test]
@@ -131,7 +132,7 @@ async fn a_project_is_read_page_by_page_with_one_login() {
         ("expired", "key 6"),
         ("damaged", "CRC32C"),
     ];
-    expect(gcp(&address).read().await.unwrap(), &expected).await;
+    expect(gcp(&address).read(&HashSet::new()).await.unwrap(), &expected).await;
 }
 
 #[tokio::test]
@@ -213,7 +214,7 @@ async fn every_login_of_azure_is_as_microsoft_describes_it() {
             let mut source = azure(&address);
             source.vault.auth_mode = AzureAuthMode::named(&std::env::var("MODE").unwrap()).unwrap();
             source.vault.client_secret = std::env::var_os("SECRET_FILE").map(|file| ClientSecret::File(file.into()));
-            return assert_eq!(source.read().await.unwrap().len(), 9);
+            return assert_eq!(source.read(&HashSet::new()).await.unwrap().len(), 9);
         }
         let login = logins(&mock).pop().unwrap();
         assert!(format!("{} {}", login.path, login.body).contains(asked), "{mode}: {login:?}");
@@ -239,7 +240,7 @@ async fn both_kinds_of_googles_credential_files_log_in() {
         credentials["token_uri"] = json!(format!("{}/token", mock.address()));
         std::fs::write(&path, credentials.to_string()).unwrap();
         if let Some(address) = child(&mock, &[("GOOGLE_APPLICATION_CREDENTIALS", path.to_str().unwrap())]) {
-            return assert_eq!(gcp(&address).read().await.unwrap().len(), 9);
+            return assert_eq!(gcp(&address).read(&HashSet::new()).await.unwrap().len(), 9);
         }
         assert!(logins(&mock).pop().unwrap().body.contains(asked));
     }
@@ -258,7 +259,7 @@ async fn throttling_an_outage_and_a_revoked_token_are_outlasted() {
     let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len(), 3);
     };
-    let candidates = azure(&address).read().await.unwrap();
+    let candidates = azure(&address).read(&HashSet::new()).await.unwrap();
     assert_eq!(candidates.iter().filter(|candidate| candidate.public_key.is_some()).count(), 5);
 }
 
@@ -273,8 +274,17 @@ async fn a_secret_that_is_slow_to_come_holds_up_no_other() {
     let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len(), 1);
     };
-    let candidates = GcpSecretsSource { filter: None, ..gcp(&address) }.read().await.unwrap();
+    let candidates = GcpSecretsSource { filter: None, ..gcp(&address) }.read(&HashSet::new()).await.unwrap();
     assert_eq!(candidates[0].public_key, Some(interop_secret(1).public_key()));
+}
+
+#[tokio::test]
+async fn a_skipped_secret_is_not_fetched() {
+    let mock = healthy();
+    let Some(address) = child(&mock, &[]) else {
+        return assert!(mock.requests().iter().all(|request| !request.path.contains("/several")));
+    };
+    assert_eq!(gcp(&address).read(&HashSet::from(["several".to_owned()])).await.unwrap().len(), 7);
 }
 
 #[tokio::test]
@@ -286,7 +296,7 @@ async fn a_token_at_its_end_is_not_used_again() {
     let Some(address) = child(&mock, &[]) else {
         return assert_eq!(logins(&mock).len() * 2, mock.requests().len());
     };
-    assert_eq!(gcp(&address).read().await.unwrap().len(), 9);
+    assert_eq!(gcp(&address).read(&HashSet::new()).await.unwrap().len(), 9);
 }
 
 #[tokio::test]
@@ -312,9 +322,11 @@ async fn a_list_that_goes_wrong_says_how_and_the_token_goes_nowhere_else() {
         ("rejects", "a new token is refused too"),
         ("huge", "larger than 16 MiB"),
     ] {
-        let said = told(&azure(&format!("{address}/{fault}")).read().await.unwrap_err());
+        let said = told(&azure(&format!("{address}/{fault}")).read(&HashSet::new()).await.unwrap_err());
         assert!(said.contains(words), "{said}");
     }
-    assert!(told(&gcp(&format!("{address}/endless")).read().await.unwrap_err()).contains("does not end"));
-    assert!(gcp(&format!("{address}/empty")).read().await.unwrap().is_empty());
+    assert!(
+        told(&gcp(&format!("{address}/endless")).read(&HashSet::new()).await.unwrap_err()).contains("does not end")
+    );
+    assert!(gcp(&format!("{address}/empty")).read(&HashSet::new()).await.unwrap().is_empty());
 }

@@ -7,6 +7,7 @@ mod access;
 mod fingerprint;
 pub mod memory;
 mod run;
+mod state;
 
 use super::parts::Parts;
 use crate::config::{Config, SourceConfig};
@@ -15,6 +16,7 @@ use consigner_api::{AlreadyRunning, KeyFloor, ReloadState, ReloadStatus};
 use consigner_keys::source::KeyConfigSource;
 use consigner_keys::{DecryptPool, KeyLoader};
 use consigner_raft::Cluster;
+use state::SourceState;
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, SystemTime};
@@ -65,16 +67,22 @@ impl Sources {
         while !self.cluster.read(|state| state.identity().is_some()) || self.key_loader.keyholder_trouble().is_some() {
             tokio::time::sleep(POLL_CLUSTER).await;
         }
+
+        let mut sources = SourceState::of_each(&self.config);
+        let mut watched: Arc<[PathBuf]> = Arc::default();
+        let mut before = [0; 32];
+        let mut is_retry = false;
         loop {
             set_running(&mut self.last_run());
-            // Taken before the sources are read, so that a change during the run triggers another.
-            let watched = self.watched().await;
-            let before = fingerprint_of(&watched).await;
-            let summary = self.import_new().await;
-            let retry = summary.should_retry;
-            summary.log();
-            *self.last_run() = summary.into_status();
-            self.wait(&watched, before, retry).await;
+            // Taken before the files are read, so that a change during the run triggers another. A retry skips files.
+            if !is_retry {
+                watched = self.watched().await;
+                before = fingerprint_of(&watched).await;
+            }
+
+            self.import_new(&mut sources).await;
+            *self.last_run() = state::status(&sources);
+            is_retry = self.wait(&mut sources, &watched, before).await;
         }
     }
 
@@ -89,15 +97,26 @@ impl Sources {
         Ok(())
     }
 
-    /// Returns when the sources should be read again.
-    async fn wait(&self, watched: &Arc<[PathBuf]>, before: [u8; 32], retry: bool) {
+    /// Waits until a source is due. Returns whether that is only for a retry.
+    async fn wait(&self, sources: &mut [SourceState], watched: &Arc<[PathBuf]>, before: [u8; 32]) -> bool {
         let mut poll = tokio::time::interval(self.config.poll_interval);
         poll.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
         poll.tick().await;
         loop {
             tokio::select! {
-                () = self.reload_requested.notified() => return,
-                _ = poll.tick() => if retry || fingerprint_of(watched).await != before { return },
+                () = self.reload_requested.notified() => {
+                    sources.iter_mut().for_each(SourceState::reset);
+                    return false;
+                }
+                _ = poll.tick() => sources.iter_mut().for_each(SourceState::count_poll),
+            }
+
+            if fingerprint_of(watched).await != before {
+                sources.iter_mut().filter(|source| source.is_watched()).for_each(SourceState::reset);
+                return false;
+            }
+            if sources.iter().any(SourceState::is_due) {
+                return true;
             }
         }
     }

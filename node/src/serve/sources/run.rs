@@ -1,21 +1,17 @@
-//! One run over all sources.
+//! One run over the sources that are due.
 //!
 //! Keys are imported in batches while later ones are still being decrypted, so an interrupted run loses nothing.
 
+use super::state::{Entry, Failure, Reading, SourceState};
 use super::{Sources, access};
-use crate::source::{self, SourceRead};
+use crate::source;
 use consigner_api::audit::{self, AuditError};
-use consigner_api::{
-    BulkLoad, Deletions, ImportCandidate, ImportOrigin, ImportResult, ImportStatus, ReloadState, ReloadStatus,
-    import_keys,
-};
+use consigner_api::{Deletions, ImportCandidate, ImportOrigin, ImportResult, ImportStatus, import_keys};
 use consigner_base::error::one_line;
 use consigner_keys::KeystoreError;
-use consigner_keys::source::{Candidate, Loaded, Loading, Outcome, Progress, SourceError, fetcher};
+use consigner_keys::source::{Loaded, Loading, Outcome, Progress, SourceError, fetcher};
 use consigner_rules::PublicKey;
-use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::SystemTime;
 
 /// Secrets that are imported at one time: a second or two of decryption on fast keystores, and one command batch.
 const BATCH: usize = 100;
@@ -25,42 +21,51 @@ const NAMED_MAX: usize = 20;
 
 /// What a run did.
 #[derive(Debug, Default)]
-pub(super) struct Summary {
+struct Summary {
     imported: usize,
     held: usize,
     /// Keys skipped because they were once deleted from the cluster.
     left_alone: usize,
     sources_failed: usize,
     keys_failed: usize,
-    first_error: Option<String>,
-    /// Whether a failure was transient.
-    pub(super) should_retry: bool,
-    bulk_loads: Vec<BulkLoad>,
-    /// The index in `bulk_loads`, by the name of a source and by the origin of each of its keys.
-    bulk_of: HashMap<String, usize>,
+    /// Of the source that is being read.
+    reading: Reading,
 }
 
 /// A secret to import, with its origin.
 type Ready = (String, ImportCandidate);
 
 impl Sources {
-    pub(super) async fn import_new(self: &Arc<Self>) -> Summary {
+    pub(super) async fn import_new(self: &Arc<Self>, sources: &mut [SourceState]) {
         let mut summary = Summary::default();
-        let gathered = source::gather(&self.config, self.config.loose_files()).await;
-        gathered.reads.iter().for_each(|read| access::of_source(&self.audit, read));
-        summary.count_bulk_loads(&gathered.reads, &gathered.candidates);
+        for source in sources {
+            if source.is_due() {
+                self.import_from(source, &mut summary).await;
+                source.record(std::mem::take(&mut summary.reading));
+            }
+        }
+        summary.log();
+    }
+
+    async fn import_from(self: &Arc<Self>, state: &SourceState, summary: &mut Summary) {
+        let gathered = source::gather_except(&state.config, state.config.loose_files(), &state.settled()).await;
+        for read in &gathered.reads {
+            access::of_source(&self.audit, read);
+            summary.reading.check_id = read.check_id;
+        }
         for leftover in gathered.leftovers.iter().take(NAMED_MAX) {
             tracing::warn!(%leftover, "a key source holds files that it does not read; see `consigner keys import`");
         }
+
         // An empty source is no failure: keys may be added later.
         for (source, error) in
             gathered.failures().filter(|(_, error)| !matches!(error, SourceError::NoKeystores { .. }))
         {
-            summary.sources_failed += 1;
-            summary.should_retry |=
-                matches!(error, SourceError::Remote { is_transient: true, .. } | SourceError::Read(..));
-            summary.failed(source, &one_line(error));
+            // Nothing shows when a secret store or its credentials have been mended.
+            let is_transient = !state.is_watched() || matches!(error, SourceError::Read(..));
+            summary.source_failed(source, &one_line(error), is_transient);
         }
+
         let known = {
             let sources = self.clone();
             move |public_key: &PublicKey| {
@@ -70,15 +75,14 @@ impl Sources {
         let mut loading = Loading::new(gathered.candidates, self.decrypt.clone(), Some(fetcher()), known);
         let mut batch: Vec<Ready> = Vec::new();
         while let Some(loaded) = loading.next().await {
-            batch.extend(self.select(loaded, &mut summary));
+            batch.extend(self.select(loaded, summary));
             if batch.len() >= BATCH {
-                self.import(std::mem::take(&mut batch), &mut summary).await;
+                self.import(std::mem::take(&mut batch), summary).await;
                 let Progress { done, total, .. } = loading.progress();
                 tracing::info!(done, total, imported = summary.imported, "key sources are being imported");
             }
         }
-        self.import(batch, &mut summary).await;
-        summary
+        self.import(batch, summary).await;
     }
 
     /// The secret that is to be imported, if the result is one.
@@ -122,8 +126,11 @@ impl Sources {
                         | SourceError::Keystore(KeystoreError::InsufficientMemory(_))
                 );
                 summary.key_failed(&origin, &one_line(&error), is_transient);
+                return None;
             }
         }
+
+        summary.key_done(origin);
         None
     }
 
@@ -141,14 +148,18 @@ impl Sources {
             Ok(results) => results,
             Err(why) => return origins.iter().for_each(|origin| summary.key_failed(origin, &one_line(&why), true)),
         };
-        // A failed audit write is logged already; the next run reads the keys again.
-        summary.should_retry |= self.audit_results(&actor, &origins, &results).await.is_err();
-        for (origin, result) in origins.iter().zip(results) {
+        let _logged_already = self.audit_results(&actor, &origins, &results).await;
+
+        for (origin, result) in origins.into_iter().zip(results) {
             match result.status {
                 ImportStatus::Imported => summary.imported += 1,
                 ImportStatus::Duplicate => summary.held += 1,
-                ImportStatus::Failed(why) => summary.key_failed(origin, &why, true),
+                ImportStatus::Failed(why) => {
+                    summary.key_failed(&origin, &why, true);
+                    continue;
+                }
             }
+            summary.key_done(origin);
         }
     }
 
@@ -186,53 +197,28 @@ impl Sources {
 }
 
 impl Summary {
-    /// Counts every key of a bulk source as loaded until it fails. The candidates are in the order of the reads.
-    fn count_bulk_loads(&mut self, reads: &[SourceRead], candidates: &[Candidate]) {
-        let mut origins = candidates.iter().map(|candidate| &candidate.origin);
-        for read in reads {
-            let names: Vec<&String> = origins.by_ref().take(read.offered).chain([&read.source]).collect();
-            let Some(id) = read.check_id else { continue };
-            let position = self.bulk_loads.len();
-            self.bulk_of.extend(names.into_iter().map(|name| (name.clone(), position)));
-            self.bulk_loads.push(BulkLoad { id, loaded: read.offered, errors: 0 });
-        }
+    fn key_done(&mut self, origin: String) {
+        self.reading.keys.push(Entry { origin, failure: None });
     }
 
     fn key_failed(&mut self, origin: &str, why: &str, is_transient: bool) {
-        self.should_retry |= is_transient;
         self.keys_failed += 1;
-        self.failed(origin, why);
+        self.reading.keys.push(self.failed(origin, why, is_transient));
     }
 
-    fn failed(&mut self, origin: &str, why: &str) {
-        if let Some(load) = self.bulk_of.get(origin).and_then(|position| self.bulk_loads.get_mut(*position)) {
-            load.loaded = load.loaded.saturating_sub(1);
-            load.errors += 1;
-        }
-        self.first_error.get_or_insert_with(|| format!("{origin}: {why}"));
-        if self.failures() <= NAMED_MAX {
+    fn source_failed(&mut self, source: &str, why: &str, is_transient: bool) {
+        self.sources_failed += 1;
+        self.reading.unreadable = Some(self.failed(source, why, is_transient));
+    }
+
+    fn failed(&self, origin: &str, why: &str, is_transient: bool) -> Entry {
+        if self.sources_failed + self.keys_failed <= NAMED_MAX {
             tracing::error!(origin, why, "a key source, or a key of one, cannot be imported");
         }
+        Entry { origin: origin.to_owned(), failure: Some(Failure { why: why.to_owned(), is_transient }) }
     }
 
-    const fn failures(&self) -> usize {
-        self.sources_failed + self.keys_failed
-    }
-
-    pub(super) fn into_status(self) -> ReloadStatus {
-        let failures = self.failures();
-        let state = match (failures, self.imported + self.held + self.left_alone) {
-            (0, _) => ReloadState::Completed,
-            (_, 0) => ReloadState::Failed,
-            _ => ReloadState::CompletedWithErrors,
-        };
-        let Self { sources_failed, keys_failed, first_error, bulk_loads, .. } = self;
-        let last_error = first_error
-            .map(|first| format!("{sources_failed} sources and {keys_failed} keys failed; the first: {first}"));
-        ReloadStatus { state, last_operation: Some(SystemTime::now()), last_error, failures, bulk_loads }
-    }
-
-    pub(super) fn log(&self) {
+    fn log(&self) {
         for (outcome, count) in [("imported", self.imported), ("failed", self.keys_failed)] {
             metrics::counter!("consigner_source_keys_total", "outcome" => outcome).increment(count as u64);
         }

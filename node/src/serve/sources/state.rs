@@ -1,0 +1,213 @@
+//! What became of each key of a source, and when its failures are tried again.
+//!
+//! A retry reads only what failed: a secret store bills every read, and each brings a plain key into the node.
+
+use crate::config::SourceConfig;
+use consigner_api::{BulkLoad, ReloadState, ReloadStatus};
+use std::collections::HashSet;
+use std::time::SystemTime;
+
+/// The longest pause between two retries, in poll intervals.
+const PAUSE_MAX: u32 = 16;
+
+/// What became of a key, or of a source that could not be read.
+#[derive(Debug)]
+pub(super) struct Entry {
+    pub(super) origin: String,
+    pub(super) failure: Option<Failure>,
+}
+
+#[derive(Debug)]
+pub(super) struct Failure {
+    pub(super) why: String,
+    pub(super) is_transient: bool,
+}
+
+impl Entry {
+    fn needs_retry(&self) -> bool {
+        self.failure.as_ref().is_some_and(|failure| failure.is_transient)
+    }
+
+    /// Its origin, and the file or secret that holds it: `a.yaml: b, line 2` is part of `a.yaml: b` and of `a.yaml`.
+    fn origins(&self) -> impl Iterator<Item = &str> {
+        let enclosing = self.origin.match_indices([',', ':']).map(|(end, _)| &self.origin[..end]);
+        enclosing.chain([self.origin.as_str()])
+    }
+}
+
+/// The result of reading a source.
+#[derive(Debug, Default)]
+pub(super) struct Reading {
+    /// The id of its health check, if it has one.
+    pub(super) check_id: Option<&'static str>,
+    /// Set if it could not be read as a whole.
+    pub(super) unreadable: Option<Entry>,
+    pub(super) keys: Vec<Entry>,
+}
+
+impl Reading {
+    fn entries(&self) -> impl Iterator<Item = &Entry> {
+        self.unreadable.iter().chain(&self.keys)
+    }
+
+    fn loaded(&self) -> usize {
+        self.keys.iter().filter(|key| key.failure.is_none()).count()
+    }
+
+    fn failures(&self) -> impl Iterator<Item = (&str, &Failure)> {
+        self.entries().filter_map(|entry| Some((entry.origin.as_str(), entry.failure.as_ref()?)))
+    }
+}
+
+/// One source, between its runs.
+#[derive(Debug)]
+pub(super) struct SourceState {
+    /// Names only this source.
+    pub(super) config: SourceConfig,
+    /// The last full reading, amended by the retries since.
+    reading: Reading,
+    /// The last pause, in poll intervals.
+    pause: u32,
+    /// Polls until it is read; `None` if there is no reason to.
+    due_in: Option<u32>,
+}
+
+impl SourceState {
+    /// One for each configured source, all due.
+    pub(super) fn of_each(all: &SourceConfig) -> Vec<Self> {
+        let SourceConfig {
+            key_config,
+            keystores,
+            aws_secrets,
+            azure_vault,
+            gcp_secrets,
+            vault_kv,
+            poll_interval,
+            allow_loose_permissions,
+            awaits_history,
+        } = all.clone();
+        let none =
+            || SourceConfig { poll_interval, allow_loose_permissions, awaits_history, ..SourceConfig::default() };
+        let each = [
+            SourceConfig { key_config, ..none() },
+            SourceConfig { keystores, ..none() },
+            SourceConfig { aws_secrets, ..none() },
+            SourceConfig { azure_vault, ..none() },
+            SourceConfig { gcp_secrets, ..none() },
+            SourceConfig { vault_kv, ..none() },
+        ];
+        each.into_iter().filter(|config| !config.is_empty()).map(Self::new).collect()
+    }
+
+    fn new(config: SourceConfig) -> Self {
+        Self { config, reading: Reading::default(), pause: 0, due_in: Some(0) }
+    }
+
+    /// Whether it is a directory, whose changes are noticed.
+    pub(super) const fn is_watched(&self) -> bool {
+        self.config.key_config.is_some() || self.config.keystores.is_some()
+    }
+
+    /// Has the next run read all of it.
+    pub(super) fn reset(&mut self) {
+        *self = Self::new(self.config.clone());
+    }
+
+    pub(super) fn count_poll(&mut self) {
+        self.due_in = self.due_in.map(|polls| polls.saturating_sub(1));
+    }
+
+    pub(super) fn is_due(&self) -> bool {
+        self.due_in == Some(0)
+    }
+
+    /// The keys, files and secrets that a retry leaves out.
+    pub(super) fn settled(&self) -> HashSet<String> {
+        let keys = &self.reading.keys;
+        let open: HashSet<&str> = keys.iter().filter(|key| key.needs_retry()).flat_map(Entry::origins).collect();
+        keys.iter().flat_map(Entry::origins).filter(|origin| !open.contains(origin)).map(str::to_owned).collect()
+    }
+
+    /// Takes in a reading of all that was not [settled](Self::settled), and schedules the next.
+    pub(super) fn record(&mut self, reading: Reading) {
+        let mut keys = std::mem::take(&mut self.reading.keys);
+        if reading.unreadable.is_none() {
+            let read_again: HashSet<&String> = reading.keys.iter().map(|key| &key.origin).collect();
+            keys.retain(|key| !key.needs_retry() && !read_again.contains(&key.origin));
+        }
+        keys.extend(reading.keys);
+        self.reading = Reading { keys, ..reading };
+
+        self.pause = (self.pause * 2).clamp(1, PAUSE_MAX);
+        self.due_in = self.reading.entries().any(Entry::needs_retry).then_some(self.pause);
+    }
+}
+
+/// The state of all sources, as `/reload` and `/healthcheck` show it.
+pub(super) fn status(sources: &[SourceState]) -> ReloadStatus {
+    let readings = || sources.iter().map(|source| &source.reading);
+    let failures = readings().flat_map(Reading::failures).count();
+    let state = match (failures, readings().map(Reading::loaded).sum::<usize>()) {
+        (0, _) => ReloadState::Completed,
+        (_, 0) => ReloadState::Failed,
+        _ => ReloadState::CompletedWithErrors,
+    };
+
+    let sources_failed = readings().filter(|reading| reading.unreadable.is_some()).count();
+    let keys_failed = failures - sources_failed;
+    let last_error = readings().flat_map(Reading::failures).next().map(|(origin, Failure { why, .. })| {
+        format!("{sources_failed} sources and {keys_failed} keys failed; the first: {origin}: {why}")
+    });
+
+    let bulk_load = |reading: &Reading| {
+        Some(BulkLoad { id: reading.check_id?, loaded: reading.loaded(), errors: reading.failures().count() })
+    };
+    let bulk_loads = readings().filter_map(bulk_load).collect();
+    ReloadStatus { state, last_operation: Some(SystemTime::now()), last_error, failures, bulk_loads }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn loaded(origin: &str) -> Entry {
+        Entry { origin: origin.to_owned(), failure: None }
+    }
+
+    fn failed(origin: &str, is_transient: bool) -> Entry {
+        Entry { origin: origin.to_owned(), failure: Some(Failure { why: "denied".to_owned(), is_transient }) }
+    }
+
+    fn reading(keys: Vec<Entry>) -> Reading {
+        Reading { check_id: Some("bulk"), unreadable: None, keys }
+    }
+
+    #[test]
+    fn only_what_failed_is_read_again_and_the_status_still_counts_everything() {
+        let mut source = SourceState::new(SourceConfig::default());
+        source.record(reading(vec![
+            loaded("v1, line 1"),
+            failed("v10", true),
+            failed("junk", false),
+            loaded("a.yaml: b, line 1"),
+            failed("a.yaml: b, line 2", true),
+        ]));
+
+        for pause in [1, 2, 4, 8, 16, 16] {
+            let settled = source.settled();
+            let wanted = ["v1", "v10", "junk", "a.yaml", "new"].into_iter().filter(|name| !settled.contains(*name));
+            assert_eq!(Vec::from_iter(wanted), ["v10", "a.yaml", "new"]);
+            assert_eq!(source.due_in, Some(pause));
+            source.record(Reading { unreadable: Some(failed("the store", true)), ..reading(Vec::new()) });
+        }
+
+        source.record(reading(vec![loaded("v10"), loaded("a.yaml: b, line 1"), loaded("a.yaml: b, line 2")]));
+        assert_eq!(source.due_in, None);
+        let status = status(std::slice::from_ref(&source));
+        assert_eq!((status.bulk_loads[0].loaded, status.bulk_loads[0].errors), (4, 1));
+        assert_eq!(status.last_error.unwrap(), "0 sources and 1 keys failed; the first: junk: denied");
+
+        source.reset();
+        assert!(source.is_due() && source.settled().is_empty());
+    }
+}
