@@ -14,6 +14,7 @@
 use std::cell::Cell;
 use std::sync::Arc;
 
+use consigner_base::pem::PublicKey;
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::crypto::{
     CryptoProvider, WebPkiSupportedAlgorithms, verify_tls12_signature, verify_tls13_signature,
@@ -24,10 +25,7 @@ use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{
     CertRevocationListError, CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme,
 };
-use rustls_pki_types::{CertificateDer, SubjectPublicKeyInfoDer, UnixTime};
-use webpki::RawPublicKeyEntity;
-use x509_parser::certificate::X509Certificate;
-use x509_parser::prelude::FromDer as _;
+use rustls_pki_types::{CertificateDer, UnixTime};
 
 use super::capture;
 use super::certificates::{self, Authorities};
@@ -108,9 +106,8 @@ impl ClientVerifier {
     }
 
     /// The bare key of a pinned certificate: webpki cannot read one of version 1 or with an unknown critical extension.
-    fn pinned_key<'c>(&self, leaf: &'c CertificateDer<'_>) -> Option<SubjectPublicKeyInfoDer<'c>> {
-        let (_, parsed) = self.is_pinned(leaf).then(|| X509Certificate::from_der(leaf))?.ok()?;
-        Some(parsed.tbs_certificate.subject_pki.raw.into())
+    fn pinned_key<'c>(&self, leaf: &'c CertificateDer<'_>) -> Option<PublicKey<'c>> {
+        PublicKey::of(leaf).filter(|_| self.is_pinned(leaf))
     }
 
     /// Whether a CA of the administrators issued this chain, and has not revoked it.
@@ -191,12 +188,10 @@ impl ClientCertVerifier for ClientVerifier {
         let Some(key) = self.pinned_key(cert) else {
             return verify_tls12_signature(message, cert, dss, &self.algorithms);
         };
-        let key = RawPublicKeyEntity::try_from(&key).map_err(|_| CertificateError::BadEncoding)?;
 
         // In TLS 1.2 a scheme does not name the curve, so it stands for several algorithms.
-        let schemes = self.algorithms.mapping.iter().filter(|(scheme, _)| *scheme == dss.scheme);
-        let mut algorithms = schemes.flat_map(|(_, algorithms)| *algorithms);
-        if algorithms.any(|algorithm| key.verify_signature(*algorithm, message, dss.signature()).is_ok()) {
+        let scheme = self.algorithms.mapping.iter().find(|(scheme, _)| *scheme == dss.scheme);
+        if scheme.is_some_and(|(_, algorithms)| key.has_signed(message, dss.signature(), algorithms)) {
             Ok(HandshakeSignatureValid::assertion())
         } else {
             Err(CertificateError::BadSignature.into())
@@ -210,7 +205,7 @@ impl ClientCertVerifier for ClientVerifier {
         dss: &DigitallySignedStruct,
     ) -> Result<HandshakeSignatureValid, Error> {
         match self.pinned_key(cert) {
-            Some(key) => verify_tls13_signature_with_raw_key(message, &key, dss, &self.algorithms),
+            Some(key) => verify_tls13_signature_with_raw_key(message, &key.info, dss, &self.algorithms),
             None => verify_tls13_signature(message, cert, dss, &self.algorithms),
         }
     }
