@@ -29,7 +29,7 @@ pub struct SourceConfig {
     pub poll_interval: Duration,
     /// Whether to accept key files that other users can read.
     pub allow_loose_permissions: bool,
-    /// Whether a key waits until the cluster has its history, because another signer is known to have had it.
+    /// Whether new keys are left to `keys take-over`, because another signer has their history and may still sign.
     pub awaits_history: bool,
 }
 

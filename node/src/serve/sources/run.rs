@@ -69,7 +69,7 @@ impl Sources {
         let known = {
             let sources = self.clone();
             move |public_key: &PublicKey| {
-                sources.is_held(public_key) || sources.was_deleted(public_key) || sources.awaits_history(public_key)
+                sources.is_held(public_key) || sources.was_deleted(public_key) || sources.config.awaits_history
             }
         };
         let mut loading = Loading::new(gathered.candidates, self.decrypt.clone(), Some(fetcher()), known);
@@ -103,8 +103,8 @@ impl Sources {
                     tracing::info!(validator = %known, origin, why, "a key of a source is left alone");
                 }
             }
-            // Skipped, although it is neither held nor deleted.
-            (Outcome::Known, _) if self.config.awaits_history => {
+            // An imported history is not enough: only `take-over` also switches the key off in Web3Signer.
+            (Outcome::Secret(_) | Outcome::Known, _) if self.config.awaits_history => {
                 let why = "its history is still in Web3Signer's database: move both with `consigner keys take-over`; \
                            once all have moved, remove --slashing-protection-db-url";
                 summary.key_failed(&origin, why, true);
@@ -181,10 +181,6 @@ impl Sources {
             audit::Event { log_index: result.log_index, ..event.about(Some(&result.public_key)) }
         });
         self.audit.record_outcomes(events).await
-    }
-
-    fn awaits_history(&self, public_key: &PublicKey) -> bool {
-        self.config.awaits_history && self.cluster.read(|state| state.validator(public_key).is_none())
     }
 
     fn was_deleted(&self, public_key: &PublicKey) -> bool {
