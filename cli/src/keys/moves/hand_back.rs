@@ -80,8 +80,14 @@ pub(in crate::keys) async fn main(args: HandBackArgs) -> CommandResult {
     }
 
     for batch in arrived.chunks(BATCH) {
-        merge(&sides, batch).await.context("Web3Signer may sign without the cluster's history, repeat the command")?;
-        batch.iter().for_each(|key| report.add(MoveOutcome::new(*key, UNCHANGED, None)));
+        let merged =
+            merge(&sides, batch).await.context("Web3Signer may sign without the cluster's history, repeat the command");
+        for key in batch {
+            report.add(match &merged {
+                Ok(()) => MoveOutcome::new(*key, UNCHANGED, None),
+                Err(error) => MoveOutcome::new(*key, LEFT, Some(error.to_string())),
+            });
+        }
     }
 
     let move_or_report = async |batch: &[PublicKey]| match move_batch(&sides, batch).await {

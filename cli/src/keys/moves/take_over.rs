@@ -104,7 +104,10 @@ pub(in crate::keys) async fn main(mut args: TakeOverArgs) -> CommandResult {
     } else {
         for batch in behind.chunks(BATCH) {
             let merged = importer.merge(&sides.signed_there(batch, root).to_json()).await;
-            merged.context("the cluster signs without Web3Signer's history, repeat the command")?;
+            if let Err(error) = merged.context("the cluster signs without Web3Signer's history, repeat the command") {
+                unchanged.retain(|line| line.pubkey.is_none_or(|key| !batch.contains(&key)));
+                batch.iter().for_each(|key| report.add(MoveOutcome::new(*key, LEFT, Some(error.to_string()))));
+            }
         }
 
         let transfer = Transfer { database, importer: &importer, cluster, root, accept: &args.accept };
