@@ -39,7 +39,7 @@ async fn holds(nodes: u64, faults: &str) -> Value {
 }
 
 #[tokio::test]
-#[ignore = "needs root and iproute2; heavy load"]
+#[ignore = "needs root and iproute2; runs alone"]
 async fn a_connected_quorum_signs_in_every_topology() {
     let report = holds(5, "split,one-way,ring,star,chain,bridge,lone-leader,flap,loss,delay").await;
     // The faults were real.
