@@ -30,7 +30,7 @@ const ROUNDS_PER_SECOND: u32 = 15;
 const SLASHABLE: &str = r#"consigner_keyholder_refusals_total{reason="slashable"}"#;
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "heavy load"]
+#[ignore = "slow; runs alone"]
 async fn keyholders_that_are_killed_or_hang_under_load_fail_requests_only_until_they_are_back() {
     let mut harness = Harness::idle(3, &MEMBERS, LONG_LEASE).await;
     harness.form(&MEMBERS.map(|id| keyholder::config(&harness, id, "child"))).await;

@@ -15,7 +15,7 @@ const SERVED_AT_ONCE: usize = 16;
 const FLOOD: Duration = Duration::from_secs(7);
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "heavy load"]
+#[ignore = "slow; runs alone"]
 async fn a_leader_stays_and_signs_blocks_under_ten_times_the_requests_that_it_serves() {
     let mut harness = Harness::idle(3, &MEMBERS, LONG_LEASE).await;
     let configs = MEMBERS.map(|id| NodeConfig { sign_requests_max: Some(SERVED_AT_ONCE), ..harness.node_config(id) });
