@@ -121,10 +121,26 @@ impl SnapshotStore {
         self.disk.sync_dir(&self.dir).with_context(failed("syncing", &self.dir))
     }
 
+    /// Removes every snapshot file but the newest good one, durably. Damaged files go too.
+    pub fn keep_only_latest(&self) -> Result<(), Error> {
+        let mut inner = self.lock();
+        let Some(latest) = inner.good.last().copied() else { return Ok(()) };
+        inner.good = vec![latest];
+
+        for name in self.disk.list(&self.dir).with_context(failed("listing", &self.dir))? {
+            let path = self.dir.join(&name);
+            if name.ends_with(SUFFIX) && path != self.path(latest.number) {
+                self.disk.remove(&path).with_context(failed("removing", &path))?;
+            }
+        }
+        self.disk.sync_dir(&self.dir).with_context(failed("syncing", &self.dir))
+    }
+
     /// Reads the newest good snapshot.
     pub fn latest(&self) -> Result<Option<Snapshot>, Error> {
-        let Some(info) = self.lock().good.last().copied() else { return Ok(None) };
-        self.read(info).map(Some)
+        // Locked throughout, so that the file is not superseded and removed before it is read.
+        let inner = self.lock();
+        inner.good.last().map(|info| self.read(*info)).transpose()
     }
 
     /// The last log position that the newest good snapshot covers.

@@ -6,6 +6,7 @@
 
 pub mod capacity;
 pub mod cluster;
+pub mod files;
 pub mod need;
 pub mod pgbouncer;
 pub mod pki;

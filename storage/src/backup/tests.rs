@@ -1,11 +1,11 @@
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::sync::mpsc;
 
 use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use consigner_rules::state::Record;
+use consigner_testkit::files::read_tree;
 
 use super::{Content, DAMAGED, Survivor, decode, encode};
 use crate::disk::RealDisk;
@@ -74,21 +74,6 @@ fn refusal(dir: &Path) -> String {
     Survivor::open(dir).unwrap_err().to_string()
 }
 
-/// Every file below a directory with its content, to compare before and after.
-fn files(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
-    let mut found = BTreeMap::new();
-    for entry in std::fs::read_dir(dir).unwrap() {
-        let path = entry.unwrap().path();
-        if path.is_dir() {
-            found.extend(files(&path));
-        } else {
-            let content = std::fs::read(&path).unwrap();
-            found.insert(path, content);
-        }
-    }
-    found
-}
-
 #[test]
 fn a_survivor_is_read_to_its_end_and_stays_as_it_is() {
     let dir = tempfile::tempdir().unwrap();
@@ -102,13 +87,14 @@ fn a_survivor_is_read_to_its_end_and_stays_as_it_is() {
     assert!(refusal(dir.path()).contains("is in use: stop the node first"));
     drop((wal, data));
     // A torn tail: opening the log cuts it, but only in memory.
-    let segment = files(dir.path()).into_keys().find(|path| path.extension().is_some_and(|end| end == "wal")).unwrap();
+    let segment =
+        read_tree(dir.path()).into_keys().find(|path| path.extension().is_some_and(|end| end == "wal")).unwrap();
     let mut bytes = std::fs::read(&segment).unwrap();
     let end = bytes.iter().rposition(|byte| *byte != 0).unwrap() + 1;
     let torn = end.next_multiple_of(512);
     bytes[torn..torn + 40].fill(0xee);
     std::fs::write(&segment, bytes).unwrap();
-    let before = files(dir.path());
+    let before = read_tree(dir.path());
     let survivor = Survivor::open(dir.path()).unwrap();
     assert_eq!(survivor.identity, IDENTITY);
     let entries = survivor.wal.read(.., usize::MAX).unwrap();
@@ -116,7 +102,7 @@ fn a_survivor_is_read_to_its_end_and_stays_as_it_is() {
     let snapshot = survivor.snapshots.latest().unwrap().unwrap();
     assert_eq!((snapshot.info.position, snapshot.body.as_slice()), (Some(position), b"body".as_slice()));
     drop(survivor);
-    assert!(files(dir.path()) == before, "nothing was repaired");
+    assert!(read_tree(dir.path()) == before, "nothing was repaired");
     // The node itself finds its files unchanged.
     let data = DataDir::open(Arc::new(RealDisk), dir.path(), IDENTITY).unwrap();
     assert_eq!(data.open_wal(WalOptions::default()).unwrap().entries(), 3);

@@ -20,6 +20,8 @@ use crate::disk::{Disk, DiskFile};
 pub(crate) struct Call {
     /// Records with the ticket of their slot (0 for records without one).
     pub(crate) records: Vec<(Record, u64)>,
+    /// Whether the segment that takes these records takes no later batch.
+    pub(crate) ends_segment: bool,
     pub(crate) done: Done,
 }
 
@@ -100,6 +102,20 @@ impl Shared {
     /// Waits for room, then lets `prepare` change the index and queues what it returns, in one step.
     /// On an error `done` is called with it.
     pub(crate) fn submit(&self, done: Done, prepare: impl FnOnce(&mut State) -> Result<Vec<(Record, u64)>, WalError>) {
+        self.enqueue(false, done, prepare);
+    }
+
+    /// Queues a call without records that ends the current segment.
+    pub(crate) fn submit_segment_end(&self, done: Done) {
+        self.enqueue(true, done, |_| Ok(Vec::new()));
+    }
+
+    fn enqueue(
+        &self,
+        ends_segment: bool,
+        done: Done,
+        prepare: impl FnOnce(&mut State) -> Result<Vec<(Record, u64)>, WalError>,
+    ) {
         let mut state = self.lock();
         while state.full() && state.refusal().is_none() {
             state = self.not_full.wait(state).unwrap_or_else(PoisonError::into_inner);
@@ -110,7 +126,7 @@ impl Shared {
         };
         match prepared {
             Ok(records) => {
-                let call = Call { records, done };
+                let call = Call { records, ends_segment, done };
                 state.queued_bytes += call.bytes();
                 state.queue.push_back(call);
                 drop(state);

@@ -82,7 +82,7 @@ fn report_cut(segment: &Segment, at: u64, torn: &Torn) {
 /// node down.
 fn keep_copy(disk: &dyn Disk, dir: &Path, number: u64, at: u64, torn: &Torn) {
     let path = dir.join(format!("{number:020}-{at:012}.{TORN_EXTENSION}"));
-    let kept = write_copy(disk, &path, &torn.bytes).and_then(|()| drop_old_copies(disk, dir));
+    let kept = write_copy(disk, &path, &torn.bytes).and_then(|()| keep_newest_copies(disk, dir, TORN_COPIES));
     if let Err(error) = kept {
         tracing::warn!(%error, path = %path.display(), "could not keep a copy of the cut bytes");
     }
@@ -94,9 +94,15 @@ fn write_copy(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> io::Result<()> {
     file.sync_data()
 }
 
-fn drop_old_copies(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+/// Removes all copies of torn tails, durably.
+pub(crate) fn remove_torn_copies(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    keep_newest_copies(disk, dir, 0)?;
+    disk.sync_dir(dir)
+}
+
+fn keep_newest_copies(disk: &dyn Disk, dir: &Path, kept: usize) -> io::Result<()> {
     let names = disk.list(dir)?;
     let copies: Vec<_> = names.iter().filter(|name| name.ends_with(&format!(".{TORN_EXTENSION}"))).collect();
-    let excess = copies.len().saturating_sub(TORN_COPIES);
+    let excess = copies.len().saturating_sub(kept);
     copies.iter().take(excess).try_for_each(|name| disk.remove(&dir.join(name)))
 }

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
-use std::ops::{Bound, RangeBounds};
+use std::ops::{Bound, RangeBounds, RangeInclusive};
 use std::path::Path;
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -109,6 +109,12 @@ impl Wal {
         });
     }
 
+    /// Continues in a new segment and removes the copies of torn tails. A purge only unlinks whole segments, so this is
+    /// what lets it take every earlier entry off the disk.
+    pub fn end_segment(&self, done: Done) {
+        self.shared.submit_segment_end(done);
+    }
+
     /// Saves the committed position with the next frame, without an fsync of its own. A crash may leave an older value,
     /// which only means that more entries are applied again.
     pub fn save_committed(&self, position: Option<LogPosition>) {
@@ -163,6 +169,14 @@ impl Wal {
     /// Segment files that are open. Each has [`WalOptions::segment_bytes`], more for a frame that would not fit.
     pub fn segments(&self) -> usize {
         self.shared.lock().files.len()
+    }
+
+    /// The numbers of the oldest and the newest segment file.
+    pub fn segment_numbers(&self) -> RangeInclusive<u64> {
+        let state = self.shared.lock();
+        let oldest = state.files.keys().next().copied().unwrap_or_default();
+        let newest = state.files.keys().next_back().copied().unwrap_or_default();
+        oldest..=newest
     }
 
     /// Why the log stopped, once it has.

@@ -7,7 +7,6 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Instant;
 
-use super::WalError;
 use super::frame::{self, Expected, FRAME_HEADER};
 use super::index::Location;
 use super::queue::{Batch, Shared};
@@ -15,6 +14,7 @@ use super::record::Record;
 use super::recover::{Segment, note_indexes};
 use super::replay::Checkpoint;
 use super::segment::{self, FRAMES_START, SegmentHead};
+use super::{WalError, repair};
 
 /// State of the thread: where the next frame goes and what a new segment must repeat.
 pub(crate) struct Writer {
@@ -54,9 +54,13 @@ impl Writer {
         let _guard = PanicGuard(Arc::clone(&self.shared));
         while let Some(batch) = self.shared.next_batch() {
             let Batch { calls, committed } = batch;
+            let ends_segment = calls.iter().any(|call| call.ends_segment);
             let (records, answers): (Vec<_>, Vec<_>) = calls.into_iter().map(|call| (call.records, call.done)).unzip();
             let records: Vec<_> = records.into_iter().flatten().collect();
-            let result = self.write(records, committed.map(Record::Committed));
+            let mut result = self.write(records, committed.map(Record::Committed));
+            if ends_segment {
+                result = result.and_then(|()| self.end_segment());
+            }
             if let Err(error) = &result {
                 self.shared.poison(error);
             }
@@ -114,10 +118,25 @@ impl Writer {
 
     /// Starts a new segment when the frame does not fit; returns where the frame goes.
     fn make_room(&mut self, extent: u64) -> Result<u64, WalError> {
-        let active = self.active()?;
-        if self.at.saturating_add(extent) <= active.size {
-            return Ok(self.at);
+        if self.at.saturating_add(extent) > self.active()?.size {
+            self.start_segment(extent)?;
         }
+        Ok(self.at)
+    }
+
+    /// See [`super::Wal::end_segment`].
+    fn end_segment(&mut self) -> Result<(), WalError> {
+        self.start_segment(0)?;
+
+        // If all its entries are purged already, no later purge would remove the segment.
+        self.unlink_purged()?;
+        repair::remove_torn_copies(&*self.shared.disk, &self.shared.dir)
+            .map_err(WalError::io("removing the copies of torn writes"))
+    }
+
+    /// Continues in a new segment that has room for a frame of `extent` bytes.
+    fn start_segment(&mut self, extent: u64) -> Result<(), WalError> {
+        let active = self.active()?;
         let old = Arc::clone(&active.file);
         let old_number = active.number;
         let number = old_number + 1;
@@ -132,7 +151,7 @@ impl Writer {
         self.segments.push_back(Segment { number, size, max_index: None, file });
         self.at = frames;
         self.next = Expected { sequence: self.next.sequence + 1, chain, ..self.next };
-        Ok(frames)
+        Ok(())
     }
 
     /// Records the entries' locations in the index, so that their payloads can be evicted.

@@ -9,45 +9,46 @@ use crate::segments::Ranges;
 impl StateStore {
     /// The log index after which no row is missing in this store; `None` until [`StateStore::outbox_begins`].
     pub fn outbox_since(&self) -> Result<Option<u64>, StateError> {
-        since(&self.db)
+        self.with_db(since)
     }
 
     /// The entries whose rows are all in this store. The newest range has no end (`u64::MAX`), once it is known.
     pub fn outbox_coverage(&self) -> Result<Ranges, StateError> {
-        coverage(&self.db)
+        self.with_db(coverage)
     }
 
     /// Records that every entry after `applied` gets its rows, unless the coverage is already known, as in a store that
     /// was carried over whole.
     pub fn outbox_begins(&self, applied: u64) -> Result<(), StateError> {
-        let _alone = self.lock_rows();
+        let db = self.lock_rows()?;
         if self.outbox_since()?.is_none() {
             let mut coverage = self.outbox_coverage()?;
             coverage.add(applied, u64::MAX);
-            self.note(&coverage)?;
+            write(&db, &coverage)?;
         }
         Ok(())
     }
 
     /// Records durably that the entries `(applied, upto]` have no rows here, because a snapshot replaces them.
     pub fn outbox_misses(&self, applied: u64, upto: u64) -> Result<(), StateError> {
-        let alone = self.lock_rows();
+        let db = self.lock_rows()?;
         let mut coverage = self.outbox_coverage()?;
         coverage.remove(applied, u64::MAX);
         coverage.remove(0, dropped_islands(&coverage));
         // Even if the coverage was unknown: the snapshot determines where this node continues.
         coverage.add(upto.max(applied), u64::MAX);
-        self.note(&coverage)?;
-        drop(alone);
+        write(&db, &coverage)?;
+        drop(db);
         // Durable before the snapshot: a crash in between must not leave the snapshot with the older coverage.
         self.flush_durable()
     }
+}
 
-    pub(super) fn note(&self, coverage: &Ranges) -> Result<(), StateError> {
-        let mut batch = sled::Batch::default();
-        put(&mut batch, coverage);
-        self.db.apply_batch(batch).map_err(failed("writing"))
-    }
+/// Replaces the stored coverage.
+pub(super) fn write(db: &sled::Db, coverage: &Ranges) -> Result<(), StateError> {
+    let mut batch = sled::Batch::default();
+    put(&mut batch, coverage);
+    db.apply_batch(batch).map_err(failed("writing"))
 }
 
 /// The end of the oldest islands that exceed the limit.

@@ -16,6 +16,7 @@
 //! files ([`crate::outbox`]).
 
 mod coverage;
+mod erase;
 mod keys;
 mod marker;
 mod open;
@@ -24,9 +25,10 @@ mod outbox;
 use std::collections::BTreeMap;
 use std::fmt;
 use std::io;
+use std::ops::Deref;
 use std::path::{Path, PathBuf};
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError, RwLock};
 
 use consigner_base::error::one_line;
 
@@ -72,16 +74,37 @@ pub enum Opened {
 #[error("state store: {0}")]
 pub struct StateError(String);
 
+impl StateError {
+    fn closed() -> Self {
+        Self("it was closed by an earlier error".to_owned())
+    }
+}
+
 /// The open store. One writer (the state machine); the archive reads the outbox beside it.
 pub struct StateStore {
     dir: PathBuf,
-    db: sled::Db,
+    /// Locked for writing while [`StateStore::erase_records`] replaces it; `None` if that has failed.
+    db: RwLock<Option<sled::Db>>,
     outbox_rows: AtomicU64,
     outbox_bytes: AtomicU64,
     /// Bytes handed to sled since the last flush.
     queued: AtomicUsize,
     /// Held while existing rows are replaced or removed, and while their coverage changes.
     rows_lock: Mutex<()>,
+}
+
+/// The database, while no other thread scans or changes its rows.
+struct LockedDb<'a> {
+    db: sled::Db,
+    _rows_lock: MutexGuard<'a, ()>,
+}
+
+impl Deref for LockedDb<'_> {
+    type Target = sled::Db;
+
+    fn deref(&self) -> &sled::Db {
+        &self.db
+    }
 }
 
 impl fmt::Debug for StateStore {
@@ -107,8 +130,8 @@ impl StateStore {
         // The store has most records from the last stop, and reading them costs a tenth of writing them.
         let mut changes: BTreeMap<_, _> =
             records.into_iter().map(|(key, value)| (keys::record(&key), Some(value))).collect();
-        let _alone = self.lock_rows();
-        for found in self.db.scan_prefix([keys::RECORD]) {
+        let db = self.lock_rows()?;
+        for found in db.scan_prefix([keys::RECORD]) {
             let (key, old) = found.map_err(failed("reading"))?;
             match changes.get(key.as_ref()) {
                 Some(new) if new.as_deref() == Some(&old) => drop(changes.remove(key.as_ref())),
@@ -119,8 +142,8 @@ impl StateStore {
         for (key, value) in changes {
             let bytes = key.len() + value.as_ref().map_or(0, Vec::len);
             match value {
-                Some(value) => self.db.insert(key, value),
-                None => self.db.remove(key),
+                Some(value) => db.insert(key, value),
+                None => db.remove(key),
             }
             .map_err(failed("writing"))?;
             self.limit_queue(bytes)?;
@@ -129,7 +152,20 @@ impl StateStore {
         let mut batch = sled::Batch::default();
         batch.insert(keys::META, meta);
         batch.insert(keys::DIGEST, &digest);
-        self.db.apply_batch(batch).map_err(failed("writing"))
+        db.apply_batch(batch).map_err(failed("writing"))
+    }
+
+    /// Runs `work` on the database, which is not replaced meanwhile. Calls must not be nested.
+    fn with_db<T>(&self, work: impl FnOnce(&sled::Db) -> Result<T, StateError>) -> Result<T, StateError> {
+        let db = self.db.read().unwrap_or_else(PoisonError::into_inner);
+        work(db.as_ref().ok_or_else(StateError::closed)?)
+    }
+
+    /// Also keeps scans and batches apart: sled 0.34 can hang when one thread iterates while another writes a batch
+    /// (its issues 1301 and 1412).
+    fn lock_rows(&self) -> Result<LockedDb<'_>, StateError> {
+        let rows_lock = self.rows_lock.lock().unwrap_or_else(PoisonError::into_inner);
+        self.with_db(|db| Ok(LockedDb { db: db.clone(), _rows_lock: rows_lock }))
     }
 
     /// Counts a write, and waits for the disk once [`QUEUED_BYTES_MAX`] are queued. sled itself queues without limit,
@@ -143,20 +179,20 @@ impl StateStore {
 
     fn flush(&self) -> Result<(), StateError> {
         self.queued.store(0, Ordering::Relaxed);
-        self.db.flush().map(drop).map_err(failed("flushing"))
+        self.with_db(|db| db.flush().map(drop).map_err(failed("flushing")))
     }
 
     /// Makes everything written so far durable: sled's flush, then our own fsyncs, because sled's flush only starts
     /// the write-back (`sync_file_range`). Called before a snapshot or a log purge.
     pub fn flush_durable(&self) -> Result<(), StateError> {
         self.flush()?;
-        sync_tree(&open::sled_dir(&self.dir)).map_err(failed("syncing"))
+        self.with_db(|_| sync_tree(&open::sled_dir(&self.dir)).map_err(failed("syncing")))
     }
 
     /// Makes everything durable and writes the clean-stop marker. After an error the next open rebuilds.
     pub fn close(self) -> Result<(), StateError> {
         self.flush_durable()?;
-        let digest = open::digest(&self.db)?;
+        let digest = self.with_db(open::digest)?;
         let StateStore { dir, db, .. } = self;
         // sled writes once more when it is dropped (its id generator); the marker comes after that.
         drop(db);

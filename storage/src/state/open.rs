@@ -9,7 +9,7 @@ use std::io;
 use std::panic::{self, AssertUnwindSafe};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicU64, AtomicUsize};
-use std::sync::{Mutex, mpsc};
+use std::sync::{Mutex, RwLock, mpsc};
 use std::time::Duration;
 
 use super::{Loaded, Opened, StateError, StateStore, coverage, failed, keys, marker, outbox};
@@ -65,17 +65,18 @@ fn panic_text(panic: &(dyn Any + Send)) -> &str {
 }
 
 fn open_sled(path: &Path) -> Result<sled::Db, StateError> {
+    // If the lock stays, opening says so.
     wait_until_released(path);
     sled::Config::new().path(path).cache_capacity(CACHE_BYTES).open().map_err(failed("opening"))
 }
 
-/// sled's threads keep its file locked for a moment after the database is dropped. If the lock stays, opening says so.
-fn wait_until_released(path: &Path) {
-    let Ok(file) = File::open(path.join("db")) else { return };
+/// sled's threads keep its file locked for a moment after the database is dropped. Returns whether they let go in time.
+pub(super) fn wait_until_released(path: &Path) -> bool {
+    let Ok(file) = File::open(path.join("db")) else { return true };
     let (released, wait) = mpsc::channel();
     // Locking has no deadline of its own.
     std::thread::spawn(move || released.send(file.lock().and_then(|()| file.unlock())).ok());
-    let _reported_by_open = wait.recv_timeout(RELEASE_DEADLINE);
+    matches!(wait.recv_timeout(RELEASE_DEADLINE), Ok(Ok(())))
 }
 
 fn read_all(db: &sled::Db) -> Result<Loaded, StateError> {
@@ -104,16 +105,19 @@ fn store(dir: &Path, db: sled::Db) -> Result<StateStore, StateError> {
     let outbox_rows = AtomicU64::new(rows);
     let outbox_bytes = AtomicU64::new(bytes);
     let queued = AtomicUsize::new(0);
+    let db = RwLock::new(Some(db));
     Ok(StateStore { dir: dir.to_path_buf(), db, outbox_rows, outbox_bytes, queued, rows_lock: Mutex::default() })
 }
 
 /// Creates an empty store.
 fn fresh(dir: &Path) -> Result<StateStore, StateError> {
-    supervised(|| {
-        let db = open_sled(&sled_dir(dir))?;
-        db.insert(keys::FORMAT, &keys::VERSION.to_le_bytes()).map_err(failed("writing"))?;
-        store(dir, db)
-    })
+    supervised(|| store(dir, create_db(dir)?))
+}
+
+pub(super) fn create_db(dir: &Path) -> Result<sled::Db, StateError> {
+    let db = open_sled(&sled_dir(dir))?;
+    db.insert(keys::FORMAT, &keys::VERSION.to_le_bytes()).map_err(failed("writing"))?;
+    Ok(db)
 }
 
 /// Moves the old store aside and starts with an empty one; with `salvage`, copies the outbox if it can be read.
@@ -142,15 +146,15 @@ pub(super) fn start_over(dir: &Path, reason: String, salvage: bool) -> Result<(S
         }
     }
     if whole {
-        store.note(&coverage::joined(&known))?;
+        store.with_db(|db| coverage::write(db, &coverage::joined(&known)))?;
     }
     store.flush_durable()?;
     RealDisk.sync_dir(dir).map_err(failed("syncing the directory"))?;
-    rescued(dir, &to_rescue).map_err(failed("renaming what was set aside"))?;
+    rescued(dir, ASIDES_KEPT).map_err(failed("renaming what was set aside"))?;
     Ok((store, Opened::Rebuild { reason, outbox_rows }))
 }
 
-fn set_aside(dir: &Path, name: &str) -> io::Result<()> {
+pub(super) fn set_aside(dir: &Path, name: &str) -> io::Result<()> {
     if RealDisk.exists(&sled_dir(dir))? {
         let last = numbers(dir, ASIDE)?.into_iter().chain(numbers(dir, RESCUE)?).max();
         let number = last.map_or(1, |last| last.saturating_add(1));
@@ -160,13 +164,16 @@ fn set_aside(dir: &Path, name: &str) -> io::Result<()> {
     Ok(())
 }
 
-/// Renames rescued stores, which are now only evidence; the newest two are kept.
-fn rescued(dir: &Path, done: &[u64]) -> io::Result<()> {
-    for number in done {
-        RealDisk.rename(&numbered(dir, RESCUE, *number), &numbered(dir, ASIDE, *number))?;
+/// Renames rescued stores, which are now only evidence, and removes all but the newest `kept`.
+pub(super) fn rescued(dir: &Path, kept: usize) -> io::Result<()> {
+    for number in numbers(dir, RESCUE)? {
+        RealDisk.rename(&numbered(dir, RESCUE, number), &numbered(dir, ASIDE, number))?;
     }
-    let kept = numbers(dir, ASIDE)?;
-    for number in kept.iter().take(kept.len().saturating_sub(ASIDES_KEPT)) {
+    // A half-removed store must not come back from a crash as one that is still to be rescued.
+    RealDisk.sync_dir(dir)?;
+
+    let asides = numbers(dir, ASIDE)?;
+    for number in asides.iter().take(asides.len().saturating_sub(kept)) {
         std::fs::remove_dir_all(numbered(dir, ASIDE, *number))?;
     }
     RealDisk.sync_dir(dir)
@@ -189,7 +196,7 @@ const CACHE_BYTES: u64 = 16 * 1024 * 1024;
 /// Long enough for a last write to a slow disk.
 const RELEASE_DEADLINE: Duration = Duration::from_secs(5);
 /// A store whose outbox rows are not in the new one yet.
-const RESCUE: &str = "rescue-";
+pub(super) const RESCUE: &str = "rescue-";
 /// A store that nothing needs any more.
 const ASIDE: &str = "aside-";
 /// Two are kept for diagnosis; older ones only fill the disk.

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::atomic::Ordering;
-use std::sync::{MutexGuard, PoisonError};
 
 use super::{QUEUED_BYTES_MAX, StateError, StateStore, coverage, failed, keys};
 use crate::progress::Phase;
@@ -12,8 +11,8 @@ impl StateStore {
     /// Up to `max` rows from log index `from` on, in log order.
     pub fn outbox_read(&self, from: u64, max: usize) -> Result<Vec<(u64, Vec<u8>)>, StateError> {
         let mut rows = Vec::new();
-        let _alone = self.lock_rows();
-        for item in self.db.range(keys::row(from)..=keys::row(u64::MAX)).take(max) {
+        let db = self.lock_rows()?;
+        for item in db.range(keys::row(from)..=keys::row(u64::MAX)).take(max) {
             let (key, value) = item.map_err(failed("reading the outbox"))?;
             let index = keys::row_index(&key).unwrap_or_default();
             let row =
@@ -33,10 +32,10 @@ impl StateStore {
         let mut from = after;
         while from < upto && rows.len() < max && bytes <= SCAN_BYTES_MAX {
             // Locked in parts, so that the state machine never waits for the whole scan.
-            let _alone = self.lock_rows();
+            let db = self.lock_rows()?;
             let part = SCAN_ROWS.min(max - rows.len());
             let mut found = 0;
-            for item in self.db.range(keys::row(from + 1)..=keys::row(upto)).take(part) {
+            for item in db.range(keys::row(from + 1)..=keys::row(upto)).take(part) {
                 let (key, value) = item.map_err(failed("reading the outbox"))?;
                 let index = keys::row_index(&key).unwrap_or_default();
                 rows.push((index, keys::decode_row(index, &value).map(<[u8]>::to_vec)));
@@ -56,8 +55,8 @@ impl StateStore {
 
     /// The newest row, unless it is damaged.
     pub fn outbox_last(&self) -> Result<Option<(u64, Vec<u8>)>, StateError> {
-        let _alone = self.lock_rows();
-        let last = self.db.range(keys::row(0)..=keys::row(u64::MAX)).next_back();
+        let db = self.lock_rows()?;
+        let last = db.range(keys::row(0)..=keys::row(u64::MAX)).next_back();
         let Some((key, value)) = last.transpose().map_err(failed("reading the outbox"))? else { return Ok(None) };
         let index = keys::row_index(&key).unwrap_or_default();
         Ok(keys::decode_row(index, &value).map(|row| (index, row.to_vec())))
@@ -78,12 +77,12 @@ impl StateStore {
         let mut from = after;
         while from < upto {
             // Locked per batch, so that the state machine never waits for the whole removal.
-            let _alone = self.lock_rows();
+            let db = self.lock_rows()?;
             let mut batch = sled::Batch::default();
             let mut rows = 0;
             let mut bytes = 0;
             let mut last = None;
-            for item in self.db.range(keys::row(from + 1)..=keys::row(upto)).take(PURGE_ROWS) {
+            for item in db.range(keys::row(from + 1)..=keys::row(upto)).take(PURGE_ROWS) {
                 let (key, value) = item.map_err(failed("reading the outbox"))?;
                 last = keys::row_index(&key);
                 if last.is_some_and(|index| kept.contains(&index)) {
@@ -94,7 +93,7 @@ impl StateStore {
                 batch.remove(key);
             }
             if from == after {
-                let mut coverage = coverage::coverage(&self.db)?;
+                let mut coverage = coverage::coverage(&db)?;
                 let known = coverage.clone();
                 coverage.remove(after, upto);
                 if coverage == known && rows == 0 {
@@ -102,7 +101,7 @@ impl StateStore {
                 }
                 coverage::put(&mut batch, &coverage);
             }
-            self.db.apply_batch(batch).map_err(failed("purging the outbox"))?;
+            db.apply_batch(batch).map_err(failed("purging the outbox"))?;
             self.outbox_rows.fetch_sub(rows, Ordering::Relaxed);
             self.outbox_bytes.fetch_sub(bytes, Ordering::Relaxed);
             let Some(last) = last else { return Ok(()) };
@@ -127,21 +126,15 @@ impl StateStore {
         let value = keys::encode_row(index, row);
         let bytes = value.len();
         // The row must not be spilled between the write and the count.
-        let alone = self.lock_rows();
-        let replaced = self.db.insert(keys::row(index), value).map_err(failed("writing"))?;
+        let db = self.lock_rows()?;
+        let replaced = db.insert(keys::row(index), value).map_err(failed("writing"))?;
         self.outbox_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
         match replaced {
             Some(replaced) => self.outbox_bytes.fetch_sub(replaced.len() as u64, Ordering::Relaxed),
             None => self.outbox_rows.fetch_add(1, Ordering::Relaxed),
         };
-        drop(alone);
+        drop(db);
         self.limit_queue(bytes.max(QUEUED_BYTES_MAX / QUEUED_ROWS_MAX))
-    }
-
-    /// Also keeps scans and batches apart: sled 0.34 can hang when one thread iterates while another writes a batch
-    /// (its issues 1301 and 1412).
-    pub(super) fn lock_rows(&self) -> MutexGuard<'_, ()> {
-        self.rows_lock.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -211,7 +204,7 @@ const SCAN_BYTES_MAX: usize = 16 * 1024 * 1024;
 impl StateStore {
     /// Corrupts a row.
     pub(crate) fn damage_row(&self, index: u64) {
-        assert!(self.db.insert(keys::row(index), b"damaged".as_slice()).is_ok());
+        assert!(self.lock_rows().is_ok_and(|db| db.insert(keys::row(index), b"damaged".as_slice()).is_ok()));
     }
 }
 
@@ -224,14 +217,15 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let (mut store, _) = StateStore::open(dir.path()).unwrap();
         // Without its timer sled writes only when it is told to, or when a buffer is full.
-        store.db = sled::Config::new().path(dir.path().join("idle")).flush_every_ms(None).open().unwrap();
+        let db = sled::Config::new().path(dir.path().join("idle")).flush_every_ms(None).open().unwrap();
+        store.db = Some(db.clone()).into();
         let mut index = 0;
         let mut queued_after = |rows: usize| {
             for _ in 0..rows {
                 index += 1;
                 store.outbox_put(index, b"row").unwrap();
             }
-            store.db.flush().unwrap()
+            db.flush().unwrap()
         };
         let after_more = queued_after(QUEUED_ROWS_MAX + 20);
         let after_fewer = queued_after(QUEUED_ROWS_MAX / 2);

@@ -164,3 +164,20 @@ fn the_real_disk_does_the_same() {
     assert_eq!((found.info.position, found.body), (at(3), body(3)));
     assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 2);
 }
+
+#[test]
+fn keeping_only_the_latest_removes_older_and_damaged_files_for_good() {
+    let disk = disk(1);
+    consigner_storage::disk::write_file_durably(&disk, &file(1), b"damaged").unwrap();
+    let store = open(&disk);
+    write(&store, 10);
+    write(&store, 20);
+    assert_eq!(disk.list(dir()).unwrap().len(), 3);
+
+    store.keep_only_latest().unwrap();
+    assert_eq!(store.list().len(), 1);
+
+    disk.power_cut();
+    assert_eq!(disk.list(dir()).unwrap().len(), 1);
+    assert_eq!(newest(&disk), 20);
+}

@@ -2,10 +2,12 @@
 
 use std::fs;
 use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::time::Duration;
 
 use consigner_storage::{Loaded, Opened, StateStore};
+use consigner_testkit::files::files_containing;
 
 fn record(key: u32) -> (Vec<u8>, Vec<u8>) {
     (format!("key {key:05}").into_bytes(), format!("watermark of {key}").repeat(3).into_bytes())
@@ -245,4 +247,59 @@ fn outbox_rows_come_in_log_order_and_go_once_archived() {
     assert_eq!(store.outbox_len(), 2);
     store.outbox_purge(u64::MAX).unwrap();
     assert_eq!((store.outbox_len(), store.outbox_bytes()), (0, 0));
+}
+
+#[test]
+fn erasing_leaves_no_record_in_any_file_and_keeps_the_outbox() {
+    let dir = tempfile::tempdir().unwrap();
+    closed(dir.path(), 300);
+    // An unclean stop leaves one copy of the records aside, and the clean stop after it writes another.
+    drop(open(dir.path()));
+    close_with(open(dir.path()).0, 300);
+    let (store, _) = open(dir.path());
+    store.outbox_begins(0).unwrap();
+    store.outbox_misses(299, 400).unwrap();
+    let rows = store.outbox_read(0, usize::MAX).unwrap();
+    let coverage = store.outbox_coverage().unwrap();
+    assert!(files_containing(dir.path(), b"watermark of").len() >= 2);
+
+    store.erase_records().unwrap();
+    assert_eq!(files_containing(dir.path(), b"watermark of"), [] as [&Path; 0]);
+    assert_eq!(store.outbox_read(0, usize::MAX).unwrap(), rows);
+    assert_eq!(store.outbox_coverage().unwrap(), coverage);
+
+    drop(store);
+    let (store, opened) = open(dir.path());
+    assert_eq!(rebuild(opened).1, 300);
+    assert_eq!(store.outbox_coverage().unwrap(), coverage);
+
+    store.erase_records().unwrap();
+    close_with(store, 300);
+    assert_eq!(clean(open(dir.path()).1), expected(300));
+}
+
+#[test]
+fn rows_that_are_written_and_flushed_during_an_erasure_are_kept() {
+    let dir = tempfile::tempdir().unwrap();
+    let (store, _) = open(dir.path());
+    let is_done = AtomicBool::new(false);
+
+    let written = std::thread::scope(|scope| {
+        let writer = scope.spawn(|| {
+            let mut written = 0;
+            while written == 0 || !is_done.load(Ordering::Relaxed) {
+                written += 1;
+                put_row(&store, written);
+                store.flush_durable().unwrap();
+            }
+            written
+        });
+        let erased = (0..20).try_for_each(|_| store.erase_records());
+        is_done.store(true, Ordering::Relaxed);
+        erased.unwrap();
+        writer.join().unwrap()
+    });
+
+    assert_eq!(store.outbox_read(0, usize::MAX).unwrap().len(), written as usize);
+    assert_eq!(store.outbox_len(), u64::from(written));
 }

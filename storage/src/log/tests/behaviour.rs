@@ -195,3 +195,38 @@ fn purging_frees_segments_and_votes_live_on_without_them() {
     append(&wal, entries(1, 200..201)).unwrap();
     assert_eq!(all(&wal), entries(1, 200..201));
 }
+
+fn any_file_contains(disk: &SimDisk, text: &[u8]) -> bool {
+    disk.list(dir()).unwrap().iter().any(|name| {
+        let bytes = read_file(disk, &dir().join(name)).unwrap();
+        bytes.windows(text.len()).any(|window| window == text)
+    })
+}
+
+#[test]
+fn purged_entries_leave_the_disk_once_their_segment_has_ended() {
+    for purge_first in [false, true] {
+        let disk = disk(1);
+        let wal = open(&disk).unwrap();
+        vote(&wal, "a vote").unwrap();
+        append(&wal, entries(1, 0..3)).unwrap();
+        crate::disk::write_file_durably(&disk, &dir().join("1-2.torn"), b"entry 1/3").unwrap();
+
+        if purge_first {
+            purge(&wal, at(1, 2)).unwrap();
+        }
+        assert!(any_file_contains(&disk, b"entry 1/2"));
+        wait(|done| wal.end_segment(done)).unwrap();
+        append(&wal, entries(2, 3..4)).unwrap();
+        assert_eq!(any_file_contains(&disk, b"entry 1/2"), !purge_first, "an entry stays until it is purged");
+        purge(&wal, at(1, 2)).unwrap();
+        assert_eq!(wal.segment_numbers(), 2..=2);
+
+        drop(wal);
+        disk.power_cut();
+        assert!(!any_file_contains(&disk, b"entry 1/"));
+        let wal = open(&disk).unwrap();
+        assert_eq!(all(&wal), entries(2, 3..4));
+        assert_eq!(wal.vote().unwrap(), "a vote");
+    }
+}

@@ -39,6 +39,7 @@ impl Model {
                 self.entries.retain(|entry| entry.0.index > upto.index);
                 self.purged = Some(*upto);
             }
+            Call::EndSegment => {}
         }
     }
 }
@@ -49,6 +50,7 @@ enum Call {
     Vote(Bytes),
     Truncate(u64),
     Purge(LogPosition),
+    EndSegment,
 }
 
 struct Random(u64);
@@ -91,6 +93,7 @@ impl Random {
                 Call::Purge(model.entries[upto].0)
             }
             4 if self.below(6) == 0 => Call::Purge(at(term, next + self.below(5))),
+            5 if self.below(4) == 0 => Call::EndSegment,
             _ => {
                 let count = 1 + self.below(4);
                 Call::Append((next..next + count).map(|index| (at(term, index), self.payload())).collect())
@@ -105,6 +108,7 @@ fn make(wal: &Wal, call: Call, done: Done) {
         Call::Vote(vote) => wal.save_vote(vote, done),
         Call::Truncate(from) => wal.truncate_from(from, done),
         Call::Purge(upto) => wal.purge(upto, done),
+        Call::EndSegment => wal.end_segment(done),
     }
 }
 
