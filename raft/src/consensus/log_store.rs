@@ -187,6 +187,12 @@ pub fn read_vote(wal: &Wal) -> Result<Option<Vote>, codec::DecodeError> {
     wal.vote().map(|bytes| codec::decode(&bytes)).transpose()
 }
 
+/// Ends the log's current segment, and returns the number of a later one.
+pub async fn end_segment(wal: &Wal) -> Result<u64, WalError> {
+    written(|done| wal.end_segment(done)).await?;
+    Ok(*wal.segment_numbers().end())
+}
+
 /// Waits until the writer thread has completed one request.
 async fn written(request: impl FnOnce(consigner_storage::log::Done)) -> Result<(), WalError> {
     let (report, reported) = oneshot::channel();

@@ -107,6 +107,13 @@ impl Consensus {
             tracing::debug!(%error, "raft has stopped");
         }
     }
+
+    /// Asks for a purge. openraft goes no further than its snapshot, and waits for appends that use the entries.
+    pub async fn purge_log(&self, upto: u64) {
+        if let Err(error) = self.raft.trigger().purge_log(upto).await {
+            tracing::debug!(%error, "raft has stopped");
+        }
+    }
 }
 
 /// A node leads only once it has applied an entry of its own term: a restarted or deposed leader may claim the role

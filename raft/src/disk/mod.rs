@@ -1,5 +1,6 @@
-//! The data directory: recovering it at a start, and what happens when it fills up.
+//! The data directory: recovering it at a start, erasing earlier states from it, and what happens when it fills up.
 
+mod erase;
 pub mod guard;
 pub mod recover;
 pub mod watch;

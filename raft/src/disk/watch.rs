@@ -144,10 +144,8 @@ impl Cluster {
         // openraft keeps a number of entries behind a snapshot, however large they are.
         let upto = wal.before_last(limit).map(|position| position.index).min(snapshot);
         let purged = wal.purged().map(|position| position.index);
-        if let Some(upto) = upto.filter(|upto| live > limit && Some(*upto) > purged)
-            && let Err(error) = self.consensus.raft.trigger().purge_log(upto).await
-        {
-            tracing::debug!(%error, "raft has stopped");
+        if let Some(upto) = upto.filter(|upto| live > limit && Some(*upto) > purged) {
+            self.consensus.purge_log(upto).await;
         }
     }
 }

@@ -7,6 +7,7 @@ mod support;
 mod cluster;
 mod disk;
 mod elections;
+mod erase;
 mod gaps;
 mod keys;
 mod links;
