@@ -161,6 +161,7 @@ fn content_administration() -> Vec<Endpoint> {
         admin(path::DATA_KEYS, KeysRewrap, KEYS, get(data_keys::list)),
         admin(path::DATA_KEYS, KeysRewrap, KEYS, post(data_keys::create)),
         admin(path::DATA_KEYS_REMOVE, KeysRewrap, KEYS, post(data_keys::remove)),
+        admin(path::DATA_KEYS_ERASE, KeysRewrap, KEYS, post(data_keys::erase)),
         admin(path::POLICY, PolicyRead, SHORT, get(show::get)),
         admin(path::POLICY_CHECK, PolicyRead, SHORT, post(check::post)),
         admin(path::POLICY_APPLY, PolicyWrite, LONG, post(apply::post)),

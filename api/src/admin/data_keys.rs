@@ -1,4 +1,4 @@
-//! `/admin/v1/keys/data-keys`: lists and creates data keys, and removes unused ones.
+//! `/admin/v1/keys/data-keys`: lists and creates data keys, removes unused ones, and erases those from the disk.
 //!
 //! The list shows only this node's view of which are open, waiting or failed, so a rewrap must ask every member.
 
@@ -20,6 +20,7 @@ use consigner_base::error::one_line;
 use consigner_keys::sealing::LOCAL_SEALER;
 use consigner_rules::command::{Rejection, proposal};
 use futures::future::join_all;
+use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
@@ -29,6 +30,9 @@ const REMOVED_MAX: usize = 16;
 
 /// Timeout for asking a sealer for its current master key; a healthy service answers in milliseconds.
 const REFRESH_DEADLINE: Duration = Duration::from_secs(5);
+
+/// Time for a node to catch up and write a snapshot, which takes seconds with 100,000 validators.
+const ERASE_DEADLINE: Duration = Duration::from_secs(60);
 
 /// Asks the remote sealers for their current master key: an alias may have been moved, or a key rotated. Returns the
 /// errors by sealer kind; such a sealer keeps its previous answer.
@@ -145,6 +149,19 @@ async fn remove_all(admin: &Admin, ids: &[[u8; 16]]) -> Result<Vec<RemovedDataKe
     }
     audit.record_outcomes(records.iter().map(|(outcome, reason)| event(*outcome, reason))).await?;
     Ok(results)
+}
+
+/// Erases the data keys that were removed from the files of this node. Each member must be asked.
+pub(crate) async fn erase(mut admin: Admin) -> Result<Json<Value>, ApiError> {
+    admin.take_key_call_permit().await?;
+    admin.recheck_authorization().await?;
+
+    let intent = "erase removed data keys from this node's disk".to_owned();
+    let erased = admin.audited(Operation::DataKeyRemove, intent, |admin| async move {
+        admin.app.cluster.erase_earlier_states(ERASE_DEADLINE).await?;
+        Ok(Audited::done(Json(json!({}))))
+    });
+    erased.await
 }
 
 /// The id of a data key: 32 hexadecimal digits.

@@ -29,10 +29,7 @@ pub async fn show(node: &ClusterClient) -> Result<Shown, CallError> {
     getrandom::fill(&mut nonce.0).map_err(|error| CallError::Crypto(format!("no random bytes: {error}")))?;
     match node.get(&format!("{}?nonce={nonce}", path::KEYHOLDER)).await {
         Ok(report) => Ok(Shown { nonce, report: Some(report) }),
-        // A node that names another port may well have a keyholder.
-        Err(CallError::Status { status: StatusCode::NOT_FOUND, message, .. }) if !message.contains("admin.listen") => {
-            Ok(Shown { nonce, report: None })
-        }
+        Err(error) if error.is_unknown_path() => Ok(Shown { nonce, report: None }),
         Err(error) => Err(error),
     }
 }

@@ -162,6 +162,11 @@ pub async fn remove_data_keys(client: &ClusterClient, ids: &[String]) -> Result<
     Ok(client.post::<Data<RemovedDataKey>>(path::DATA_KEYS_REMOVE, &RemoveDataKeys { ids: ids.to_vec() }).await?.data)
 }
 
+/// Erases the removed data keys from the disk of the node that answers.
+pub async fn erase_data_keys(client: &ClusterClient) -> Result<(), CallError> {
+    client.post::<serde::de::IgnoredAny>(path::DATA_KEYS_ERASE, &json!({})).await.map(drop)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

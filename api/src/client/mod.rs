@@ -88,6 +88,12 @@ pub enum CallError {
 }
 
 impl CallError {
+    /// Whether the node does not know the path, as one of an earlier release does not. A node that serves the path on
+    /// another port answers 404 too, but names that port's setting.
+    pub fn is_unknown_path(&self) -> bool {
+        matches!(self, Self::Status { status: StatusCode::NOT_FOUND, message, .. } if !message.contains("admin.listen"))
+    }
+
     /// Whether the same call may succeed a moment later: no node answered, or there was no leader.
     pub fn may_pass(&self) -> bool {
         match self {

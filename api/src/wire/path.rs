@@ -60,6 +60,8 @@ pub const KEYS_REWRAP: &str = "/admin/v1/keys/rewrap";
 pub const DATA_KEYS: &str = "/admin/v1/keys/data-keys";
 /// `POST` `RemoveDataKeys`: a list of `RemovedDataKey`.
 pub const DATA_KEYS_REMOVE: &str = "/admin/v1/keys/data-keys/remove";
+/// `POST`: an empty object, once the files of the asked node hold no data key that was removed.
+pub const DATA_KEYS_ERASE: &str = "/admin/v1/keys/data-keys/erase";
 /// `GET` with `?nonce=`: `KeyholderReport`.
 pub const KEYHOLDER: &str = "/admin/v1/keyholder";
 /// `POST` `Unlock`: `KeyholderStatus`.

@@ -178,6 +178,7 @@ fn changes(node: &Node) -> Vec<(Ask, &'static str, &'static str)> {
         (post("/admin/v1/keys/data-keys", json!({})), "data_key_add", "done"),
         (post("/admin/v1/keys/rewrap", json!({ "data_key": data_key })), "rewrap", "unchanged"),
         (post("/admin/v1/keys/data-keys/remove", json!({ "ids": ["00".repeat(16)] })), "data_key_remove", "unchanged"),
+        (post("/admin/v1/keys/data-keys/erase", json!({})), "data_key_remove", "done"),
         (post("/reload", json!({})), "reload", "done"),
     ]
 }

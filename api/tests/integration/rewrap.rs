@@ -20,6 +20,7 @@ const IMPORT: &str = "/admin/v1/keys/import";
 const DELETE: &str = "/admin/v1/keys/delete";
 const DATA_KEYS: &str = "/admin/v1/keys/data-keys";
 const REMOVE: &str = "/admin/v1/keys/data-keys/remove";
+const ERASE: &str = "/admin/v1/keys/data-keys/erase";
 const REWRAP: &str = "/admin/v1/keys/rewrap";
 
 async fn call(node: &Node, path: &str, body: &Value) -> Answer {
@@ -59,6 +60,7 @@ async fn operators_calls_are_for_operators() {
     for path in [KEYS, DATA_KEYS] {
         assert_eq!(get(path).of(&node).await.status, 403, "{path}");
     }
+    assert_eq!(post(ERASE, "{}").of(&node).await.status, 403);
     for path in [IMPORT, DELETE, DATA_KEYS, REMOVE, REWRAP] {
         assert_eq!(post(path, "{}").of(&node).await.status, 403, "{path}");
         let answer = post(path, "{\"unknown\":1}").by("admin").of(&node).await;

@@ -15,6 +15,7 @@ use consigner_base::bail;
 use consigner_base::error::{Result, one_line};
 use consigner_node::config::keys::SEALERS;
 use serde::Serialize;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 /// `consigner keys rewrap`.
@@ -40,8 +41,8 @@ const EXAMPLES: &str = "Examples:
   consigner keys rewrap --dir ./consigner-dev --force-new-data-key  also when nothing else changed
 
 Signing goes on meanwhile. No key moves before all members have the same master key and have opened the new data key.
-The command may be stopped and repeated. Exit codes: 0 all keys lie under the new data key, 1 nothing was moved, 2 usage,
-3 some keys are left.";
+At the end, each member erases the old data keys from its disk. The command may be stopped and repeated. Exit codes: 0 all
+keys lie under the new data key, 1 nothing was moved, 2 usage, 3 some keys are left, or a member failed to erase.";
 
 /// Keys per step: about 250 bytes each, so that one step is half of what one entry of the log may hold.
 const STEP: usize = 500;
@@ -69,6 +70,8 @@ struct RewrapReport {
     /// Keys under other data keys; `None` if no member answered.
     remaining: Option<u64>,
     removed: Vec<RemovedDataKey>,
+    /// The members whose files hold no removed data key any more.
+    erased_on: Vec<u64>,
 }
 
 pub(super) async fn main(args: &RewrapArgs) -> CommandResult {
@@ -80,7 +83,8 @@ pub(super) async fn main(args: &RewrapArgs) -> CommandResult {
     }
     if let Err(error) = ended {
         output::complain(&error.to_string());
-        return Ok(if report.moved > 0 { Exit::Partly } else { Exit::Failed });
+        let has_all_keys = !report.data_key.is_empty() && report.remaining == Some(0);
+        return Ok(if report.moved > 0 || has_all_keys { Exit::Partly } else { Exit::Failed });
     }
     Ok(Exit::Done)
 }
@@ -102,7 +106,7 @@ async fn rewrap(args: &RewrapArgs, client: &ClusterClient, report: &mut RewrapRe
     let reusable = (!args.force_new_data_key).then(|| reusable(&report.sealer, &views)).flatten();
     let id = match reusable {
         Some(id) => id,
-        None => create_data_key(client, &report.sealer, timeout).await?,
+        None => retry_and_explain(timeout, || keys::new_data_key(client, &report.sealer)).await?,
     };
     report.remaining = Some(keys_outside(&views[0].1, &id));
     let opened =
@@ -120,8 +124,8 @@ async fn rewrap(args: &RewrapArgs, client: &ClusterClient, report: &mut RewrapRe
         // An import may have used an old data key meanwhile, or made another one.
         view = retry(timeout, CallError::may_pass, || keys::data_keys(client)).await?;
         report.remaining = Some(keys_outside(&view, &report.data_key));
-        if report.remaining == Some(0) {
-            return Ok(());
+        if view.data.iter().all(|data_key| data_key.id == report.data_key) {
+            return erase_on_members(client, report, timeout).await;
         }
     }
     bail!("imports keep using another data key; repeat the command when they are done")
@@ -149,8 +153,50 @@ async fn remove_others(
     Ok(())
 }
 
-/// Creates a data key. If it has to wait, it prints the reason once.
-async fn create_data_key(client: &ClusterClient, sealer: &str, timeout: Duration) -> Result<String> {
+/// Has each member erase the removed data keys from its files, one at a time, so that the others keep signing.
+///
+/// This does not depend on what this run removed: an earlier run may have been stopped, or used an earlier release.
+async fn erase_on_members(client: &ClusterClient, report: &mut RewrapReport, timeout: Duration) -> Result<()> {
+    let mut visited = BTreeSet::new();
+    let mut failures = Vec::new();
+    loop {
+        // Listed anew each time: a node that joins meanwhile may get the old log from one that has not erased it yet.
+        let members = retry(timeout, CallError::may_pass, || members::find(client)).await?;
+        let Some((node, url)) = members.into_iter().find(|(node, _)| !visited.contains(node)) else { break };
+        visited.insert(node);
+
+        let member = match url {
+            Ok(url) => client.only(&url),
+            Err(reason) => {
+                failures.push(format!("node {node}: {reason}"));
+                continue;
+            }
+        };
+        match retry_and_explain(timeout, || keys::erase_data_keys(&member)).await {
+            Ok(()) => report.erased_on.push(node),
+            Err(error) if error.is_unknown_path() => output::complain(&format!(
+                "warning: node {node} runs an earlier release and cannot erase old data keys, so a retired master key \
+                 still opens the keys on its disk; upgrade it and repeat the command"
+            )),
+            Err(error) => failures.push(format!("node {node}: {}", one_line(&error))),
+        }
+    }
+
+    if !failures.is_empty() {
+        bail!(
+            "all keys are under the new data key, but a retired master key may still open them on the disks of these \
+             members: {}; repeat the command when that is mended",
+            failures.join("; ")
+        );
+    }
+    Ok(())
+}
+
+/// Repeats a call while it may succeed later, and prints the reason for the wait once.
+async fn retry_and_explain<T, F: Future<Output = std::result::Result<T, CallError>>>(
+    timeout: Duration,
+    call: impl Fn() -> F,
+) -> std::result::Result<T, CallError> {
     let explained = std::sync::Once::new();
     let may_pass = |error: &CallError| {
         if error.may_pass() {
@@ -158,7 +204,7 @@ async fn create_data_key(client: &ClusterClient, sealer: &str, timeout: Duration
         }
         error.may_pass()
     };
-    retry(timeout, may_pass, || keys::new_data_key(client, sealer)).await.map_err(Into::into)
+    retry(timeout, may_pass, call).await
 }
 
 /// A line for each member that could not open the data key if it started now.
@@ -328,12 +374,15 @@ async fn move_through(
 }
 
 fn print(report: &RewrapReport) {
-    let RewrapReport { data_key, sealer, master, moved, remaining, removed } = report;
+    let RewrapReport { data_key, sealer, master, moved, remaining, removed, erased_on } = report;
     let left = remaining.map(|remaining| format!(", {remaining} left")).unwrap_or_default();
     output::line(&format!("{moved} keys moved under data key {data_key} of sealer {sealer}{left}"));
     output::line(&format!("master key: {master}"));
     for RemovedDataKey { id, status, .. } in removed {
         output::line(&format!("data key {id}: {status}"));
+    }
+    for node in erased_on {
+        output::line(&format!("node {node}: old data keys erased from its disk"));
     }
 }
 

@@ -15,6 +15,7 @@ use consigner_keys::development::interop_secret;
 use consigner_keys::keystore::{Kdf, Keystore, Password};
 use consigner_rules::PublicKey;
 use consigner_testkit::cluster::Dev;
+use consigner_testkit::files::files_containing;
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::wait::Deadline;
@@ -179,11 +180,16 @@ fn rewrapped(dir: &Path, secrets: &[SecretKey]) {
     let (code, stdout, stderr) = output(&["keys", "rewrap", "--dir", text, "--json"]);
     assert_eq!(code, 0, "{stderr}");
     assert_eq!(json(&stdout)["moved"], 0, "nothing to do: {stdout}");
+    // How a stored data key begins: its id, then the name of its sealer.
+    let old_record = [hex::decode(before.first().unwrap()).unwrap(), b"\xa5local".to_vec()].concat();
+    assert!(files_containing(dir, &old_record).len() >= 3, "each node has it");
     let (code, stdout, stderr) = output(&["keys", "rewrap", "--dir", text, "--force-new-data-key", "--json"]);
     assert_eq!(code, 0, "{stderr}");
     let report = json(&stdout);
     assert_eq!((report["moved"].as_u64(), report["remaining"].as_u64()), (Some(secrets.len() as u64), Some(0)));
     assert_eq!(report["removed"][0]["status"], "removed", "{report}");
+    assert_eq!(report["erased_on"], serde_json::json!([1, 2, 3]), "{report}");
+    assert_eq!(files_containing(dir, &old_record), [] as [PathBuf; 0]);
     let after = data_keys();
     assert!(after.len() == 1 && before.is_disjoint(&after), "{before:?} {after:?}");
     let (code, _, stderr) = output(&["keys", "rewrap", "--dir", text, "--to", "aws-kms"]);
