@@ -4,7 +4,7 @@ use bytes::Bytes;
 use consigner_base::error::{Context as _, Result};
 use consigner_base::text::Text;
 use consigner_net::ClientTls;
-use consigner_net::tls::{ALPN_API, ClientConfig, anonymous_client, client_config};
+use consigner_net::tls::{ALPN_API, ClientConfig, Expiry, LoadedClient};
 use http::HeaderValue;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -34,14 +34,22 @@ pub(super) struct Credential {
 }
 
 impl CredentialFiles {
-    pub(super) fn read(&self) -> Result<Credential> {
+    pub(super) fn paths(&self) -> Vec<PathBuf> {
+        let (cert, key) = self.identity.clone().unzip();
+        [Some(self.ca.clone()), cert, key, self.token.clone()].into_iter().flatten().collect()
+    }
+
+    pub(super) fn read(&self) -> Result<(Credential, Vec<Expiry>)> {
         let ca = self.ca.clone();
         let tls = match self.identity.clone() {
-            Some((cert, key)) => client_config(&ClientTls { cert, key, ca }, ALPN_API).context(UNUSABLE)?,
-            None => anonymous_client(Some(&ca)).context(UNUSABLE)?,
+            Some((cert, key)) => {
+                LoadedClient::with_certificate(&ClientTls { cert, key, ca }, ALPN_API).context(UNUSABLE)?
+            }
+            None => LoadedClient::anonymous(&ca).context(UNUSABLE)?,
         };
         let bearer = self.token.as_deref().map(|path| bearer(&(self.read_token)(path)?)).transpose();
-        Ok(Credential { tls, bearer: bearer.context("--keymanager-token-file")? })
+        let bearer = bearer.context("--keymanager-token-file")?;
+        Ok((Credential { tls: tls.config, bearer }, tls.expiries))
     }
 }
 

@@ -11,16 +11,16 @@ use super::surface::AllowedRequest;
 use super::telemetry;
 use bytes::Bytes;
 use consigner_base::error::{Context as _, Error, one_line};
-use consigner_net::tls::{ALPN_API, TlsHandle, client_config, client_expiries};
+use consigner_net::tls::{ALPN_API, Expiry, LoadedClient, TlsHandle};
 use consigner_net::wire::NOT_AS_ADMIN_HEADER;
 use consigner_net::{ClientError, ClientTls, HttpsClient, Response};
 use futures::stream::{FuturesUnordered, StreamExt as _};
 use http::header::LOCATION;
 use http::{HeaderName, HeaderValue, Method, StatusCode, Uri};
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
-use tokio::sync::Semaphore;
+use tokio::sync::{Semaphore, watch};
 use tokio::time::sleep_until;
 
 const BATCH_PATH: &str = "/api/v1/eth2/sign";
@@ -35,9 +35,8 @@ const HEDGES_AT_ONCE_MAX: usize = 64;
 /// Asks the nodes.
 pub(super) struct Dispatcher {
     pub(super) nodes: Nodes,
-    files: ClientTls,
     /// Replaced as a whole when the certificates are read again.
-    http: RwLock<HttpsClient>,
+    http: watch::Receiver<HttpsClient>,
     try_timeout: Duration,
     follow_any: bool,
     may_be_admin: bool,
@@ -65,23 +64,15 @@ enum AttemptResult {
 }
 
 impl Dispatcher {
-    pub(super) fn new(nodes: Nodes, options: &ConnectOptions) -> Result<Arc<Self>, Error> {
+    /// The handle follows the certificate files. After a reload, requests use new connections.
+    pub(super) fn new(nodes: Nodes, options: &ConnectOptions) -> Result<(Arc<Self>, TlsHandle), Error> {
         let ConnectOptions { try_timeout, follow_any, may_be_admin, .. } = *options;
-        let files = options.tls.clone();
-        let http = RwLock::new(client(&files)?);
-        let hedges = Semaphore::new(HEDGES_AT_ONCE_MAX);
-        Ok(Arc::new(Self { nodes, files, http, try_timeout, follow_any, may_be_admin, hedges }))
-    }
+        let tls = options.tls.clone();
+        let files = vec![tls.cert.clone(), tls.key.clone(), tls.ca.clone()];
+        let (handle, http) = TlsHandle::follow(files, move || client(&tls))?;
 
-    /// Follows the certificate files. After a reload, requests use new connections.
-    pub(super) fn tls_handle(self: Arc<Self>) -> Result<TlsHandle, Error> {
-        let ClientTls { cert, key, ca } = self.files.clone();
-        TlsHandle::new(vec![cert, key, ca], move || {
-            let fresh = client(&self.files)?;
-            let expiries = client_expiries(&self.files.ca, Some(&self.files.cert))?;
-            *self.http.write().unwrap_or_else(PoisonError::into_inner) = fresh;
-            Ok(expiries)
-        })
+        let hedges = Semaphore::new(HEDGES_AT_ONCE_MAX);
+        Ok((Arc::new(Self { nodes, http, try_timeout, follow_any, may_be_admin, hedges }), handle))
     }
 
     /// Probes one node, which also keeps its connection warm.
@@ -173,7 +164,7 @@ impl Dispatcher {
     }
 
     fn http(&self) -> HttpsClient {
-        self.http.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.http.borrow().clone()
     }
 }
 
@@ -322,10 +313,8 @@ fn leader_in(response: &Response, path: &str) -> Option<Server> {
     Server::of(&location).filter(|_| same)
 }
 
-fn client(files: &ClientTls) -> Result<HttpsClient, Error> {
+fn client(files: &ClientTls) -> Result<(HttpsClient, Vec<Expiry>), Error> {
+    let tls = LoadedClient::with_certificate(files, ALPN_API).context("cannot use the client certificate")?;
     // `Plan` handles redirects, so the client follows none.
-    Ok(HttpsClient::new(
-        client_config(files, ALPN_API).context("cannot use the client certificate")?,
-        IDLE_PER_NODE_MAX,
-    ))
+    Ok((HttpsClient::new(tls.config, IDLE_PER_NODE_MAX), tls.expiries))
 }

@@ -10,13 +10,14 @@ use super::nodes::Nodes;
 use super::pin::SeenInstance;
 use bytes::Bytes;
 use consigner_base::error::{Error, one_line};
-use consigner_net::tls::{TlsHandle, client_expiries};
+use consigner_net::tls::TlsHandle;
 use consigner_net::{ChannelError, PeerChannel, Response};
 use http::header::{AUTHORIZATION, RETRY_AFTER};
 use http::{Method, StatusCode};
 use std::collections::BTreeMap;
-use std::sync::{Arc, PoisonError, RwLock};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
+use tokio::sync::watch;
 
 /// The deadline of a whole call. A node responds within 600 s, if only to say that it is not done.
 pub(super) const DEADLINE: Duration = Duration::from_secs(660);
@@ -39,8 +40,8 @@ pub(super) struct KeyManager {
     nodes: Nodes,
     /// Holds the pinned cluster; keys are sent to no other.
     signing: Arc<Dispatcher>,
-    files: CredentialFiles,
-    credential: RwLock<Credential>,
+    has_certificate: bool,
+    credential: watch::Receiver<Credential>,
 }
 
 /// Why a call got no response from a node.
@@ -56,23 +57,15 @@ pub(super) enum Unanswered {
 }
 
 impl KeyManager {
-    pub(super) fn new(nodes: Nodes, signing: Arc<Dispatcher>, files: CredentialFiles) -> Result<Self, Error> {
-        let credential = RwLock::new(files.read()?);
-        Ok(Self { nodes, signing, files, credential })
-    }
-
-    /// Follows the files of the credential.
-    pub(super) fn tls_handle(self: Arc<Self>) -> Result<TlsHandle, Error> {
-        let CredentialFiles { ca, identity, token, .. } = self.files.clone();
-        let (cert, key) = identity.unzip();
-        let files = [Some(ca), cert.clone(), key, token].into_iter().flatten().collect();
-
-        TlsHandle::new(files, move || {
-            let fresh = self.files.read()?;
-            let expiries = client_expiries(&self.files.ca, cert.as_deref())?;
-            *self.credential.write().unwrap_or_else(PoisonError::into_inner) = fresh;
-            Ok(expiries)
-        })
+    /// The handle follows the files of the credential.
+    pub(super) fn new(
+        nodes: Nodes,
+        signing: Arc<Dispatcher>,
+        files: CredentialFiles,
+    ) -> Result<(Arc<Self>, TlsHandle), Error> {
+        let has_certificate = files.identity.is_some();
+        let (handle, credential) = TlsHandle::follow(files.paths(), move || files.read())?;
+        Ok((Arc::new(Self { nodes, signing, has_certificate, credential }), handle))
     }
 
     /// The answer of the first node that takes the call.
@@ -80,7 +73,7 @@ impl KeyManager {
         if !self.signing.nodes.pin().settled(deadline).await {
             return Err(Unanswered::NotTaken("not every endpoint has been probed yet".to_owned()));
         }
-        let credential = self.credential.read().unwrap_or_else(PoisonError::into_inner).clone();
+        let credential = self.credential.borrow().clone();
         let mut reasons = BTreeMap::new();
         for round in 1..=ROUNDS {
             for node in self.nodes.order() {
@@ -118,7 +111,7 @@ impl KeyManager {
         let addr = self.nodes.label(node);
         let host = addr.rsplit_once(':').map_or("", |(host, _port)| host).trim_matches(['[', ']']).to_owned();
         let failed = |error: ChannelError| {
-            let is_anonymous = matches!(error, ChannelError::Tls { .. }) && self.files.identity.is_none();
+            let is_anonymous = matches!(error, ChannelError::Tls { .. }) && !self.has_certificate;
             let advice = " (without --keymanager-cert, --keymanager-endpoint must name a keymanager.listen that asks \
                           for no certificate)";
             one_line(&error) + if is_anonymous { advice } else { "" }

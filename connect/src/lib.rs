@@ -42,6 +42,7 @@ pub use listen::Listen;
 pub use options::{ConnectError, ConnectOptions, KeyManagerOptions};
 
 use consigner_base::error::{Context as _, Error};
+use consigner_net::tls::TlsHandle;
 use consigner_net::{TlsWatcher, prometheus};
 use dispatch::Dispatcher;
 use keymanager::KeyManager;
@@ -78,16 +79,15 @@ impl Sidecar {
     pub async fn start(options: ConnectOptions) -> Result<Self, ConnectError> {
         options.check()?;
         let nodes = Nodes::new(&options.endpoints).map_err(bad_endpoint)?;
-        let dispatcher = Dispatcher::new(nodes, &options)?;
+        let (dispatcher, signing_tls) = Dispatcher::new(nodes, &options)?;
         let ConnectOptions { listen, hosts, deadline, .. } = options;
         let managed_at = options.key_manager.as_ref().map(|manager| manager.listen.clone());
         let key_manager = options.key_manager.map(|manager| key_manager(manager, &dispatcher)).transpose()?;
+        let (key_manager, key_manager_tls) = key_manager.unzip();
         let is_shared = managed_at.as_ref().is_some_and(|own| own.is_same(&listen));
 
-        let mut handles = vec![("connect".to_owned(), dispatcher.clone().tls_handle()?)];
-        if let Some(key_manager) = key_manager.clone() {
-            handles.push(("keymanager".to_owned(), key_manager.tls_handle()?));
-        }
+        let mut handles = vec![("connect".to_owned(), signing_tls)];
+        handles.extend(key_manager_tls.map(|handle| ("keymanager".to_owned(), handle)));
         let tls_watcher = TlsWatcher::new(handles, |reload| telemetry::reloaded(reload.result.is_ok()));
 
         let metrics_side = match options.metrics {
@@ -184,9 +184,12 @@ pub async fn until_stopped(options: ConnectOptions, announce: impl FnOnce(&Sidec
     Ok(())
 }
 
-fn key_manager(options: KeyManagerOptions, signing: &Arc<Dispatcher>) -> Result<Arc<KeyManager>, ConnectError> {
+fn key_manager(
+    options: KeyManagerOptions,
+    signing: &Arc<Dispatcher>,
+) -> Result<(Arc<KeyManager>, TlsHandle), ConnectError> {
     let nodes = Nodes::new(&options.endpoints).map_err(bad_endpoint)?;
-    Ok(Arc::new(KeyManager::new(nodes, signing.clone(), options.credential)?))
+    Ok(KeyManager::new(nodes, signing.clone(), options.credential)?)
 }
 
 fn bad_endpoint(url: String) -> ConnectError {

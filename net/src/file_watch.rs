@@ -3,7 +3,7 @@
 //! Polled, because inotify sees nothing on network file systems and misses the symlink swap by which Kubernetes renews
 //! a mounted secret.
 
-use std::os::unix::fs::MetadataExt as _;
+use std::os::unix::fs::{FileTypeExt as _, MetadataExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -21,8 +21,9 @@ struct Stamp {
     changed: (i64, i64),
 }
 
+/// `None` also for a pipe: its times change while it is first read, and a second reading finds nothing or blocks.
 fn stamp(path: &Path) -> Option<Stamp> {
-    let data = std::fs::metadata(path).ok()?;
+    let data = std::fs::metadata(path).ok().filter(|data| !data.file_type().is_fifo())?;
     Some(Stamp {
         device: data.dev(),
         inode: data.ino(),

@@ -13,33 +13,49 @@ use super::expiry::Expiry;
 use super::protocol::{CipherSuites, TlsVersions, provider};
 use super::settings::ClientTls;
 
-/// Presents a certificate and trusts the given CA bundle only.
-pub fn client_config(tls: &ClientTls, alpn: &[&[u8]]) -> Result<Arc<ClientConfig>, TlsError> {
-    let provider = provider(TlsVersions::default(), &CipherSuites::default())?;
-    let own = certificates::certified_key(&tls.cert, &tls.key, &provider)?;
-    let config = ClientConfig::builder_with_provider(provider)
-        .with_protocol_versions(TlsVersions::default().supported())?
-        .with_root_certificates(certificates::authorities(&tls.ca)?.store)
-        .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
-    Ok(finish_client(config, alpn))
+/// A client's configuration, and when the certificates in it expire.
+pub struct LoadedClient {
+    /// The configuration.
+    pub config: Arc<ClientConfig>,
+    /// Those of the CAs and of its own chain.
+    pub expiries: Vec<Expiry>,
 }
 
-/// When a client's CAs and its own chain expire.
-pub fn client_expiries(ca: &Path, cert: Option<&Path>) -> Result<Vec<Expiry>, TlsError> {
-    let mut expiries = certificates::authorities(ca)?.expiries;
-    if let Some(cert) = cert {
-        expiries.extend(certificates::chain_expiries(cert, &consigner_base::pem::certificates(cert)?)?);
+impl LoadedClient {
+    /// See [`client_config`]. Each file is read once, so it may be a pipe.
+    pub fn with_certificate(tls: &ClientTls, alpn: &[&[u8]]) -> Result<Self, TlsError> {
+        let provider = provider(TlsVersions::default(), &CipherSuites::default())?;
+        let own = certificates::certified_key(&tls.cert, &tls.key, &provider)?;
+        let authorities = certificates::authorities(&tls.ca)?;
+
+        let mut expiries = authorities.expiries;
+        expiries.extend(certificates::chain_expiries(&tls.cert, &own.cert)?);
+
+        let config = ClientConfig::builder_with_provider(provider)
+            .with_protocol_versions(TlsVersions::default().supported())?
+            .with_root_certificates(authorities.store)
+            .with_client_cert_resolver(Arc::new(SingleCertAndKey::from(own)));
+        Ok(Self { config: finish_client(config, alpn), expiries })
     }
-    Ok(expiries)
+
+    /// See [`anonymous_client`].
+    pub fn anonymous(ca: &Path) -> Result<Self, TlsError> {
+        let authorities = certificates::authorities(ca)?;
+        Ok(Self { config: trusting(authorities.store)?, expiries: authorities.expiries })
+    }
+}
+
+/// Presents a certificate and trusts the given CA bundle only.
+pub fn client_config(tls: &ClientTls, alpn: &[&[u8]]) -> Result<Arc<ClientConfig>, TlsError> {
+    Ok(LoadedClient::with_certificate(tls, alpn)?.config)
 }
 
 /// Presents no certificate and trusts the given CA bundle only; without one, the roots of the system.
 pub fn anonymous_client(ca: Option<&Path>) -> Result<Arc<ClientConfig>, TlsError> {
-    let roots = match ca {
-        Some(ca) => certificates::authorities(ca)?.store,
-        None => system_roots()?,
-    };
-    trusting(roots)
+    match ca {
+        Some(ca) => Ok(LoadedClient::anonymous(ca)?.config),
+        None => trusting(system_roots()?),
+    }
 }
 
 /// Presents no certificate and trusts these roots.

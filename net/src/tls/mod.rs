@@ -34,7 +34,7 @@ pub(crate) mod trust;
 mod watch;
 
 pub use chain::{Side, verify_chain};
-pub use config::{anonymous_client, client_config, client_expiries};
+pub use config::{LoadedClient, anonymous_client, client_config};
 pub use error::TlsError;
 pub use expiry::{Expiry, ExpiryKind};
 pub use incoming::ReloadableTls;

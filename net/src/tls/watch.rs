@@ -7,6 +7,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use consigner_base::error::{Error, one_line};
 use consigner_base::time::now_secs;
+use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::alarm::ExpiryAlarm;
@@ -26,24 +27,26 @@ pub struct TlsHandle {
 }
 
 impl TlsHandle {
-    /// For a client that rebuilds its configuration itself. `load` puts the files to use and returns their expiry dates.
-    /// It is called now, and whenever they change.
-    pub fn new(
+    /// For a client that builds its own configuration. `load` reads the files, now and whenever they change, and returns
+    /// that configuration with its expiry dates. The receiver holds the newest that could be read.
+    pub fn follow<T: Send + Sync + 'static>(
         files: Vec<PathBuf>,
-        load: impl Fn() -> Result<Vec<Expiry>, Error> + Send + 'static,
-    ) -> Result<Self, Error> {
+        load: impl Fn() -> Result<(T, Vec<Expiry>), Error> + Send + 'static,
+    ) -> Result<(Self, watch::Receiver<T>), Error> {
         let mut files = FileWatch::new(files);
         files.reading();
-        let expiries = Arc::new(ArcSwap::from_pointee(load()?));
+        let (loaded, expiries) = load()?;
+        let (sender, receiver) = watch::channel(loaded);
+        let expiries = Arc::new(ArcSwap::from_pointee(expiries));
 
         let renewed = Arc::clone(&expiries);
-        Ok(Self {
-            files,
-            reload: Box::new(move || {
-                load().map(|dates| renewed.store(dates.into())).map_err(|error| error.to_string())
-            }),
-            expiries: Box::new(move || expiries.load().to_vec()),
-        })
+        let reload = Box::new(move || {
+            let (loaded, expiries) = load().map_err(|error| error.to_string())?;
+            sender.send_replace(loaded);
+            renewed.store(expiries.into());
+            Ok(())
+        });
+        Ok((Self { files, reload, expiries: Box::new(move || expiries.load().to_vec()) }, receiver))
     }
 }
 
