@@ -25,7 +25,7 @@ use tokio::sync::Semaphore;
 use tokio::time::timeout_at;
 
 /// A node's limit on a body; it would refuse a larger one anyway.
-const BODY_BYTES_MAX: usize = 16 << 20;
+const BODY_BYTES_MAX: usize = 24 << 20;
 
 /// The same for keystores.
 const KEY_BODY_BYTES_MAX: usize = 32 << 20;

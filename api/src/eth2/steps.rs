@@ -16,9 +16,8 @@ use futures::future::join_all;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Sign bodies have 0.4 to 1.2 kB, but full phase0 blocks and Gloas execution payloads reach several MiB as JSON
-/// (Web3Signer stops at 10 MB).
-const BODY: BodyLimits = BodyLimits { bytes_max: 16 << 20, time_max: Duration::from_secs(8) };
+/// Sign bodies have 0.4 to 1.2 kB, but gossip allows a Gloas execution payload 10 MiB, which is twice that in hexadecimal.
+const BODY: BodyLimits = BodyLimits { bytes_max: 24 << 20, time_max: Duration::from_secs(8) };
 
 /// Bodies above this size are parsed off the async threads: parsing and hashing 1 MiB takes milliseconds.
 const LARGE_BODY_BYTES: usize = 64 << 10;

@@ -60,7 +60,7 @@ async fn a_client_that_sends_too_much_sees_413_and_not_a_broken_connection() {
     let node = Node::with_keys(Network::by_name("mainnet").unwrap(), ROOT, &[secret]).await;
     let url = format!("{}{}", open(&node).await, sign_path(&key));
     let client = node.site.pki.https("client");
-    let answer = client.request(Method::POST, &url, &[], Bytes::from(vec![b' '; 20 << 20]), LONG).await.unwrap();
+    let answer = client.request(Method::POST, &url, &[], Bytes::from(vec![b' '; 25 << 20]), LONG).await.unwrap();
     assert_eq!(answer.status.as_u16(), 413);
     assert_eq!(answer.headers[CONNECTION], "close", "no request may follow an unread body");
     let foreign = [(HOST, "evil.example".parse().unwrap())];
@@ -98,7 +98,7 @@ async fn an_answer_before_the_end_of_a_body_is_seen_over_http2() {
     let url = open(&node).await;
     let sign = sign_path(&key);
     for (path, mib, status) in [
-        (sign.as_str(), 17, 413),
+        (sign.as_str(), 25, 413),
         ("/no/such/path", 5, 404),
         ("/api/v1/eth2/publicKeys", 5, 405),
         ("/admin/v1/history/import", 5, 403),

@@ -146,7 +146,7 @@ async fn misuse_is_answered_in_a_fixed_order() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_body_over_the_limit_is_413_however_it_is_framed() {
-    const LIMIT: usize = 16 << 20;
+    const LIMIT: usize = 24 << 20;
     let (node, key) = node().await;
     let whole = post(&sign_path(&key), vec![b' '; LIMIT + 1]).of(&node).await;
     assert_eq!(whole.status, 413);

@@ -41,7 +41,7 @@ async fn on_one_address_each_side_shows_its_own_credential() {
     let node = FakeNode::start(&world, SIGNED).await;
     let sidecar = sidecar(&world, &node, &[&node.url]).await;
     let nil = [("authorization", "Bearer NIL")];
-    let large = vec![b' '; 17 << 20];
+    let large = vec![b' '; 25 << 20];
     assert_eq!(world.send(&sidecar, Method::POST, KEYSTORES, &nil, large.clone()).await.status, StatusCode::OK);
     assert!(is_signed(&world.sign(&sidecar).await));
     let seen = node.seen();

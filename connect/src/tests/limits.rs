@@ -49,7 +49,7 @@ async fn a_body_longer_than_a_node_takes_is_refused_here() {
     let world = World::new();
     let node = FakeNode::start(&world, SIGNED).await;
     let sidecar = world.sidecar(&[&node]).await;
-    let largest = vec![b' '; 16 << 20];
+    let largest = vec![b' '; 24 << 20];
     let answer = world.send(&sidecar, Method::POST, super::harness::SIGN, &[], largest.clone()).await;
     assert!(is_signed(&answer));
     assert_eq!(node.seen()[0].body.len(), largest.len());
