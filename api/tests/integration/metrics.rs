@@ -1,7 +1,7 @@
 //! The metrics, under the names that dashboards know.
 
 use crate::support::messages::{EPOCH, attestation, mainnet, randao};
-use crate::support::{Node, post, sign_path};
+use crate::support::{Node, certificate, post, sign_path};
 use consigner_keys::development::interop_secret;
 use consigner_rules::{PublicKey, Root};
 use metrics_exporter_prometheus::PrometheusBuilder;
@@ -72,4 +72,25 @@ async fn sign_requests_are_counted_by_what_became_of_them() {
     };
     let agreement = seconds("eth2_slashingprotection_database_duration");
     assert!(0.0 < agreement && agreement < seconds("signing_bls_signing_duration"), "a part of the whole:\n{text}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_first_expiry_among_the_callers_certificates_is_exported() {
+    let (network, root) = mainnet();
+    let key = interop_secret(0).public_key();
+    let node = Node::with_keys(network, root, &[interop_secret(0)]).await;
+    let exported = || {
+        let recorder = PrometheusBuilder::new().build_recorder();
+        metrics::with_local_recorder(&recorder, || consigner_api::record_gauges(&node.app));
+        let series = "consigner_tls_certificate_expiry_seconds{door=\"api\",what=\"client\"} ";
+        recorder.handle().render().lines().find_map(|line| line.strip_prefix(series).map(str::to_owned)).unwrap()
+    };
+    assert_eq!(exported(), "NaN");
+
+    for (name, not_after_unix) in [("client", 4_000_000_000), ("admin", 5_000_000_000)] {
+        let certificate = consigner_net::PeerCertificate { not_after_unix, ..certificate(name) };
+        let request = post(&sign_path(&key), randao(EPOCH).to_string()).with_certificate(certificate);
+        assert_eq!(request.of(&node).await.status, 200);
+    }
+    assert_eq!(exported(), "4000000000");
 }

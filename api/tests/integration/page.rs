@@ -2,7 +2,7 @@
 
 use crate::support::messages::{EPOCH, attestation, mainnet, randao};
 use crate::support::policy::policy;
-use crate::support::{Ask, Node, ask, get, post, sign_path};
+use crate::support::{Ask, Node, ask, batch, get, post, sign_path};
 use consigner_api::{ClientPolicy, admin_router, router};
 use consigner_keys::development::interop_secret;
 use consigner_net::HostAllowlist;
@@ -120,6 +120,30 @@ async fn a_caller_sees_no_name_that_other_routes_hide_from_it() {
                 "{body}"
             );
         }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_reason_of_a_malformed_batch_is_hidden_from_a_role_for_some_keys() {
+    let node = node().await;
+    let roles = format!(
+        "  looks: {{operations: [admin.status, admin.policy-read]}}\n  \
+         lists: {{keys: [\"{}\"], operations: [admin.keys-list, admin.history-export]}}\n  \
+         signs: {{keys: all, operations: [duties]}}\n",
+        key(0)
+    );
+    let clients = "  - {name: vc, certificate: {common-name: client}, roles: [signs]}\n  \
+                   - {name: tenant, certificate: {common-name: tenant}, roles: [looks, lists]}\n";
+    node.applied(&policy(&roles, clients)).await;
+    let routes = router(node.app_with(|app| app.clients = ClientPolicy::AnyAccepted));
+
+    let foreign_key = key(1).to_string();
+    let refused = batch(&[key(1), key(1)], &randao(EPOCH)).through(&routes).await;
+    assert!(refused.status == 400 && refused.body.contains(&foreign_key), "{}", refused.body);
+
+    for (caller, is_shown) in [("admin", true), ("tenant", false)] {
+        let overview = get(OVERVIEW).by(caller).through(&routes).await.json();
+        assert_eq!(overview["refusals"].to_string().contains(&foreign_key), is_shown, "{caller}: {overview}");
     }
 }
 
