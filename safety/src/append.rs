@@ -45,6 +45,11 @@ const fn author(position: LogPosition) -> (u64, u64) {
     (position.term, position.node)
 }
 
+/// Whether one log can hold both entries, the first of which is not at a higher index. Authors only rise along a log.
+fn can_lead_to(earlier: LogPosition, later: LogPosition) -> bool {
+    if earlier.index == later.index { earlier == later } else { author(earlier) <= author(later) }
+}
+
 impl<C: PartialEq> Append<'_, C> {
     /// Whether the follower has entries of a later leader. Such an append needs no check, because Raft refuses it.
     pub fn is_outdated(&self, log: FollowerLog) -> bool {
@@ -84,7 +89,15 @@ impl<C: PartialEq> Append<'_, C> {
         }
 
         for (position, content) in self.compared(log) {
-            let Some((own, own_content)) = stored.iter().find(|(own, _)| own.index == position.index) else { continue };
+            let Some((own, own_content)) = stored.iter().find(|(own, _)| own.index == position.index) else {
+                // The entry may have been purged, but the committed position still shows a leader of another branch.
+                match log.commits(position) {
+                    Some(committed) if !can_lead_to(position, committed) => {
+                        return Err(Conflict::LacksCommitted(committed));
+                    }
+                    Some(_) | None => continue,
+                }
+            };
             if *own == position {
                 if content.zip(own_content.as_ref()).is_some_and(|(theirs, ours)| theirs != ours) {
                     return Err(Conflict::Rewritten(position));
@@ -154,6 +167,24 @@ mod tests {
         ] {
             let append = Append { previous: Some(previous), entries: vec![entry], ..heartbeat(3, at(3, 9)) };
             assert_eq!(append.check(LOG, &STORED, false), expected, "{append:?}");
+        }
+    }
+
+    #[test]
+    fn a_follower_that_has_purged_its_log_still_keeps_what_was_committed() {
+        let log = FollowerLog { last: Some(at(2, 5)), committed: Some(at(2, 5)) };
+        let lacks_committed = Err(Conflict::LacksCommitted(at(2, 5)));
+        for (previous, entry, expected) in [
+            (at(1, 3), at(2, 4), Ok(())),
+            (at(2, 4), at(2, 5), Ok(())),
+            (at(2, 5), at(3, 6), Ok(())),
+            (at(3, 8), at(3, 9), Ok(())),
+            (at(1, 3), at(3, 4), lacks_committed),
+            (at(1, 4), at(1, 5), lacks_committed),
+            (at(3, 5), at(3, 6), lacks_committed),
+        ] {
+            let append = Append { previous: Some(previous), entries: vec![(entry, &'a')], ..heartbeat(3, at(3, 9)) };
+            assert_eq!(append.check(log, &[], false), expected, "{append:?}");
         }
     }
 
