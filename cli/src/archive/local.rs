@@ -1,4 +1,5 @@
-//! Reads a node's own archive: its segments, then the rows in its store if the node is stopped.
+//! Reads a node's own archive: its segments, and the rows in its store if the node is stopped. The store has the newest
+//! rows, but also older ones if the node caught up by snapshot and fetched the rows in between as a segment.
 //!
 //! The store is opened on a copy, because opening changes it. The node's lock is held only while copying.
 
@@ -7,16 +8,20 @@ use crate::progress::Progress;
 use consigner_base::error::{Context as _, Result};
 use consigner_rules::archive::{ArchiveRow, archive_rows};
 use consigner_rules::{Change, codec};
+use consigner_storage::segments::Ranges;
 use consigner_storage::{Disk as _, RealDisk, SegmentError, SegmentReader, StateStore};
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 const PAGE_ROWS: usize = 1_000;
 
 /// Names inside a data directory.
 const LOCK: &str = "lock";
 const STATE: &str = "state";
+
+const UNREADABLE_STORE: &str = "the newest rows cannot be read";
 
 /// The store holds sealed keys too.
 const OWNER_ONLY: u32 = 0o700;
@@ -40,6 +45,8 @@ pub(super) struct ReadSummary {
     /// Unreadable or missing rows.
     pub(super) faults: Vec<String>,
     pub(super) tail: Tail,
+    /// The entries of which the store has all rows.
+    pub(super) in_store: Ranges,
 }
 
 type Visitor<'a> = &'a mut dyn FnMut(ArchiveRow) -> Result<()>;
@@ -47,11 +54,25 @@ type Visitor<'a> = &'a mut dyn FnMut(ArchiveRow) -> Result<()>;
 /// Passes every row to `take`, in log order. Rows that a running node removes meanwhile do not count as faults.
 pub(super) fn read_rows(archive: &LocalArchive, mut take: impl FnMut(ArchiveRow) -> Result<()>) -> Result<ReadSummary> {
     let mut summary = ReadSummary::default();
-    if archive.dir.is_dir() {
-        summary.read_segments(archive, &mut take)?;
-    }
+    let mut copy = None;
     if let Some(data_dir) = archive.data_dir.as_ref().filter(|dir| dir.join(STATE).is_dir()) {
-        summary.tail = summary.read_store(data_dir, &mut take).context("the newest rows cannot be read")?;
+        copy = StoreCopy::of(data_dir).context(UNREADABLE_STORE)?;
+        summary.tail = if copy.is_some() { Tail::Read } else { Tail::Running };
+    }
+    let opened = copy.as_ref().map(|copy| StateStore::open(&copy.0)).transpose().context(UNREADABLE_STORE)?;
+    let store = opened.as_ref().map(|(store, _)| store);
+    if let Some(store) = store {
+        summary.in_store = store.outbox_coverage().context(UNREADABLE_STORE)?;
+    }
+
+    let segments_end = if archive.dir.is_dir() { summary.read_segments(archive, store, &mut take)? } else { 0 };
+    if let Some(store) = store {
+        // Without a segment the first row is unknown: retention or a snapshot may have removed some.
+        let since = store.outbox_since().context(UNREADABLE_STORE)?;
+        if let Some(since) = since.filter(|since| segments_end > 0 && *since != u64::MAX) {
+            summary.faults.extend(summary.in_store.gaps(segments_end, since).as_slice().iter().map(missing_rows));
+        }
+        summary.read_store(store, (summary.last, u64::MAX), &mut take)?;
     }
     Ok(summary)
 }
@@ -75,33 +96,31 @@ impl ReadSummary {
         }
     }
 
-    fn read_segments(&mut self, archive: &LocalArchive, take: Visitor<'_>) -> Result<()> {
+    /// Reads the segments, and in the holes between them the store. Returns the log index at which they end.
+    fn read_segments(&mut self, archive: &LocalArchive, store: Option<&StateStore>, take: Visitor<'_>) -> Result<u64> {
         let mut reader = SegmentReader::open(&archive.dir, &archive.cluster_id)?;
-        let holes = reader.holes();
+        let mut holes = reader.holes();
+        let mut unread_holes = holes.as_slice().iter().peekable();
         let mut progress = Progress::new("read", "entries", reader.entries());
         for (done, row) in (1..).zip(&mut reader) {
             let (index, bytes) = row?;
+            while let Some((store, hole)) = store.zip(unread_holes.next_if(|(_, upto)| *upto < index)) {
+                self.read_store(store, *hole, take)?;
+            }
             self.add_entry(index, &bytes, take)?;
             progress.reached(done);
         }
+
+        holes.remove_all(&self.in_store);
         self.faults.extend(reader.faults().into_iter().map(|fault| SegmentError::Fault(fault).to_string()));
         self.faults.extend(holes.as_slice().iter().map(missing_rows));
-        Ok(())
+        Ok(reader.end())
     }
 
-    fn read_store(&mut self, data_dir: &Path, take: Visitor<'_>) -> Result<Tail> {
-        let Some(copy) = StoreCopy::of(data_dir)? else { return Ok(Tail::Running) };
-        let (store, _) = StateStore::open(&copy.0)?;
-        // Without a segment the first row is unknown: retention or a snapshot may have removed some.
-        if let Some(since) =
-            store.outbox_since()?.filter(|since| (1..*since).contains(&self.last) && *since != u64::MAX)
-        {
-            self.faults.push(missing_rows(&(self.last, since)));
-        }
-        let mut after = self.last;
+    fn read_store(&mut self, store: &StateStore, (mut after, upto): (u64, u64), take: Visitor<'_>) -> Result<()> {
         loop {
-            let page = store.outbox_scan(after, u64::MAX, PAGE_ROWS)?;
-            let Some((last, _)) = page.last() else { return Ok(Tail::Read) };
+            let page = store.outbox_scan(after, upto, PAGE_ROWS).context(UNREADABLE_STORE)?;
+            let Some((last, _)) = page.last() else { return Ok(()) };
             after = *last;
             for (index, row) in page {
                 match row {
@@ -125,6 +144,9 @@ impl ReadSummary {
     }
 }
 
+/// Gives each copy of this process a name of its own.
+static COPIES: AtomicU64 = AtomicU64::new(0);
+
 /// A temporary copy of a store.
 struct StoreCopy(PathBuf);
 
@@ -138,7 +160,8 @@ impl StoreCopy {
         if matches!(held, Some(None)) {
             return Ok(None);
         }
-        let path = std::env::temp_dir().join(format!("consigner-archive-{}", std::process::id()));
+        let number = COPIES.fetch_add(1, Ordering::Relaxed);
+        let path = std::env::temp_dir().join(format!("consigner-archive-{}-{number}", std::process::id()));
         std::fs::DirBuilder::new()
             .mode(OWNER_ONLY)
             .create(&path)
@@ -175,18 +198,24 @@ fn copy(from: &Path, to: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
     use consigner_rules::primitives::ClusterId;
+    use consigner_storage::Outbox;
+    use std::sync::Arc;
+
+    fn archive_in(data_dir: &Path) -> LocalArchive {
+        LocalArchive {
+            data_dir: Some(data_dir.to_owned()),
+            dir: data_dir.join("archive"),
+            cluster_id: ClusterId([1; 16]),
+            genesis: None,
+            network: None,
+        }
+    }
 
     #[test]
     fn a_directory_without_anything_has_no_rows_and_a_held_lock_is_respected() {
         let dir = tempfile::tempdir().unwrap();
         let data_dir = dir.path().to_owned();
-        let segments = LocalArchive {
-            data_dir: Some(data_dir.clone()),
-            dir: data_dir.join("archive"),
-            cluster_id: ClusterId([1; 16]),
-            genesis: None,
-            network: None,
-        };
+        let segments = archive_in(&data_dir);
         let none = read_rows(&segments, |_| Ok(())).unwrap();
         assert_eq!((none.rows, none.tail), (0, Tail::Absent));
         let (store, _) = StateStore::open(&data_dir.join(STATE)).unwrap();
@@ -195,6 +224,45 @@ mod tests {
         assert_eq!(read_rows(&segments, |_| Ok(())).unwrap().tail, Tail::Running);
         drop(held);
         assert_eq!(read_rows(&segments, |_| Ok(())).unwrap().tail, Tail::Read);
-        assert!(!std::env::temp_dir().join(format!("consigner-archive-{}", std::process::id())).exists());
+
+        let copy = StoreCopy::of(&data_dir).unwrap().unwrap();
+        let path = copy.0.clone();
+        assert!(path.join("sled").is_dir());
+        drop(copy);
+        assert!(!path.exists());
+    }
+
+    #[test]
+    fn rows_that_the_store_has_from_before_a_fetched_segment_are_read_in_order() {
+        let dir = tempfile::tempdir().unwrap();
+        let archive = archive_in(dir.path());
+        let row = |index: u64| (index, codec::encode(&(index, vec![Change::PolicyRenewed(index)])));
+
+        // A snapshot replaces the entries 3 to 6, of which the last has no row.
+        let store = Arc::new(StateStore::open(&dir.path().join(STATE)).unwrap().0);
+        store.outbox_begins(0).unwrap();
+        for (index, bytes) in [1, 2].map(row) {
+            store.outbox_put(index, &bytes).unwrap();
+        }
+        store.outbox_misses(2, 6).unwrap();
+        store.outbox_put(7, &row(7).1).unwrap();
+        let outbox = Outbox::open(Arc::clone(&store), &archive.dir, archive.cluster_id).unwrap();
+        outbox.fill(2, 5, [3, 4].map(row).into()).unwrap();
+        store.flush_durable().unwrap();
+
+        let read = || {
+            let mut changes = Vec::new();
+            let summary = read_rows(&archive, |row| {
+                changes.push(row.change);
+                Ok(())
+            });
+            (changes, summary.unwrap().faults)
+        };
+        let all_changes = [1, 2, 3, 4, 7].map(Change::PolicyRenewed).to_vec();
+        assert_eq!(read(), (all_changes.clone(), vec![missing_rows(&(5, 6))]));
+
+        outbox.fill(5, 6, Vec::new()).unwrap();
+        store.flush_durable().unwrap();
+        assert_eq!(read(), (all_changes, Vec::new()));
     }
 }

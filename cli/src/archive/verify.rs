@@ -182,12 +182,16 @@ async fn verify_database(
 
 async fn verify_local(archive: &LocalArchive, live: Option<&Live>) -> Result<Verified> {
     let verify = || verify_segments(&archive.dir, &archive.cluster_id, &mut verify_progress("KiB", 1024));
-    let report = archive.dir.is_dir().then(verify).transpose()?;
+    let mut report = archive.dir.is_dir().then(verify).transpose()?;
     let mut maxima = Maxima::default();
     let read = read_rows(archive, |row| {
         maxima.add_change(&row.change);
         Ok(())
     })?;
+    if let Some(report) = &mut report {
+        report.holes.remove_all(&read.in_store);
+    }
+
     let mut one = Verified {
         lineage: archive.cluster_id.to_string(),
         rows: read.rows,

@@ -61,10 +61,14 @@ impl SegmentReader {
         self.earlier_faults.iter().cloned().chain(newer).collect()
     }
 
+    /// The log index at which the last segment ends; 0 without any.
+    pub fn end(&self) -> u64 {
+        self.catalog.segments.iter().map(|segment| segment.info.upto).max().unwrap_or(0)
+    }
+
     /// The entries that are missing between the base and the end of the last segment.
     pub fn holes(&self) -> Ranges {
-        let end = self.catalog.segments.iter().map(|segment| segment.info.upto).max().unwrap_or(0);
-        self.catalog.coverage().gaps(self.catalog.floor(), end)
+        self.catalog.coverage().gaps(self.catalog.floor(), self.end())
     }
 
     fn read_page(&mut self, after: u64) -> Result<Vec<Row>, SegmentError> {
