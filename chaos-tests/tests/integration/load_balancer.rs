@@ -37,8 +37,9 @@ fn overlay(mode: &str) -> String {
     )
 }
 
+/// The shipped health checks give a node 500 ms, which one that shares its processor with other clusters misses.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "needs HAProxy and nginx"]
+#[ignore = "needs HAProxy and nginx; runs alone"]
 async fn signing_goes_on_while_each_node_in_turn_is_stopped_and_killed() {
     let shipped = [HAPROXY, HAPROXY_LEADER, NGINX];
     let world = World::start(&overlay("forward"), CLIENTS * shipped.len() as u64).await;
