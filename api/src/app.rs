@@ -98,14 +98,26 @@ pub enum ClientPolicy {
     AnyAccepted,
     /// Only these common names (and the admins).
     Named(Vec<String>),
+    /// Those that the cluster's policy admits, and nobody while there is none.
+    ByPolicy,
 }
 
 impl ClientPolicy {
-    /// Whether a certificate with this common name is allowed.
+    /// Reads the setting `api.clients`.
+    #[must_use]
+    pub fn from_setting(names: Vec<String>) -> Self {
+        match names.as_slice() {
+            [only] if only == "*" => Self::AnyAccepted,
+            [only] if only == "@policy" => Self::ByPolicy,
+            _ => Self::Named(names),
+        }
+    }
+
+    /// Whether a certificate with this common name is allowed, as far as this node's configuration decides it.
     #[must_use]
     pub fn allows(&self, common_name: Option<&str>) -> bool {
         match self {
-            Self::AnyAccepted => true,
+            Self::AnyAccepted | Self::ByPolicy => true,
             Self::Named(names) => common_name.is_some_and(|name| names.iter().any(|allowed| allowed == name)),
         }
     }

@@ -6,13 +6,15 @@
 
 use super::caller::Caller;
 use super::listener::ListenerKind;
-use crate::app::ListenerState;
+use crate::app::{ClientPolicy, ListenerState};
 use consigner_rules::policy::{self, Denial, Operation, Permission, Policy};
 use consigner_rules::{PublicKey, SignRequest, Slot, State};
 use std::sync::Arc;
 
 const NO_ADMIN: &str = "this client certificate is not an administrator's (api.admins)";
 const NO_CLIENT: &str = "this client certificate may not sign (api.clients)";
+const NO_POLICY: &str = "this node admits clients only by the policy (api.clients), and the cluster has none: run \
+    `consigner policy apply`";
 const FOREIGN_CLIENT: &str = "api.clients of this node does not name this client";
 const FOREIGN_CA: &str = "this client certificate was not issued by the administrators' CA";
 
@@ -107,6 +109,9 @@ impl Authorizer<'_> {
         let is_admin = name.is_some_and(|name| app.admins.iter().any(|admin| admin == name));
         let role = match operation {
             Operation::Sign(_) | Operation::ListKeys if is_admin => "api.admins",
+            Operation::Sign(_) | Operation::ListKeys if app.clients == ClientPolicy::ByPolicy => {
+                return Err(self.refusal(NO_POLICY));
+            }
             Operation::Sign(_) | Operation::ListKeys => {
                 if self.caller.certificate().is_none() || !app.clients.allows(name) {
                     return Err(self.refusal(NO_CLIENT));

@@ -91,7 +91,11 @@ impl Form {
             Self::HostPort => "HOST:PORT, e.g. node1.example:9001".into(),
             Self::HttpsUrl => "https://HOST[:PORT] without a path, e.g. https://node1.example:9000".into(),
             Self::Hosts => "a list of host names and addresses without ports, or \"*\" alone".into(),
-            Self::Names => "a list of common names, or \"*\" alone for every certificate that the CA issued".into(),
+            Self::Names => {
+                "a list of common names, or \"*\" alone for every certificate that the CA issued; api.clients \
+                            also takes \"@policy\" alone"
+                    .into()
+            }
             Self::Word(words) => format!("one of {}", words.join(", ")),
             Self::Paths => "a list of paths".into(),
             Self::Text => "one line of text".into(),

@@ -158,7 +158,12 @@ pub fn word(text: &str, words: &'static [&'static str]) -> Option<&'static str> 
 
 /// Common names; `*` stands alone.
 pub fn names(texts: &[String]) -> Option<Vec<String>> {
-    if texts == ["*"] { Some(texts.to_vec()) } else { texts.iter().map(|text| common_name(text)).collect() }
+    if texts == ["*"] || texts == ["@policy"] {
+        return Some(texts.to_vec());
+    }
+
+    // Beside names, it would be taken for a name, and shut out the clients of the policy.
+    texts.iter().map(|text| common_name(text).filter(|name| name != "@policy")).collect()
 }
 
 /// Any name that a CA may have issued, but without wildcards or invisible characters.

@@ -171,7 +171,7 @@ pub(super) fn app(
         recent_callers: consigner_api::RecentCallers::default(),
         follower_requests,
         admins,
-        clients: if clients == ["*"] { ClientPolicy::AnyAccepted } else { ClientPolicy::Named(clients) },
+        clients: ClientPolicy::from_setting(clients),
         admin_ca_required: admin_ca_required(config),
         admin_on_api: config.admin.is_none(),
         oauth: parts.oauth.clone(),

@@ -12,6 +12,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// Checks which clients may sign and administer while no policy is applied.
 pub fn clients(api: &ApiConfig, policy: Option<u64>) -> Verdict {
     Verdict::all([("api.clients", &api.clients), ("api.admins", &api.admins)].map(|(key, names)| match policy {
+        _ if *names == ["@policy"] => Verdict::pass(format!("{key}: only the policy grants access")),
         _ if *names != ["*"] => Verdict::pass(format!("{key}: {} name(s)", names.len())),
         Some(version @ 1..) => {
             Verdict::pass(format!("{key} is \"*\", but only the policy (version {version}) grants access"))
@@ -33,7 +34,7 @@ pub fn policy(version: u64) -> Verdict {
         return Verdict::pass(format!("version {version} is applied; what it does not grant is denied"));
     }
     Verdict::warn(
-        "no policy is applied: every client of api.clients may sign everything for every key",
+        "no policy is applied: every client of api.clients may sign everything for every key, or none if it is @policy",
         "write who may do what and run `consigner policy apply policy.yaml`",
     )
 }

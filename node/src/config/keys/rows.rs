@@ -105,7 +105,7 @@ pub(super) const API: &[Key] = &[
     defaulted("listen", Listen, "127.0.0.1:9000", "Where validator clients and operators connect."),
     optional("advertise-url", HttpsUrl, "URL at which redirected clients reach this node."),
     defaulted("follower-requests", Word(FOLLOWER_REQUESTS), "auto", "How a follower passes requests to the leader."),
-    required("clients", Names, "Common names of the clients that may sign."),
+    required("clients", Names, "Common names of the clients that may sign, or `@policy` to leave that to the policy."),
     defaulted("admins", Names, "", "Common names that may use /admin and sign, until a policy is applied."),
     defaulted("sign-requests-max", Id, "4096", "Most sign requests in flight; further ones get 503 at once."),
     defaulted("connections-max", Id, "1024", "Most open connections."),
