@@ -35,7 +35,7 @@ mod telemetry;
 pub mod token;
 mod traces;
 
-use crate::config::Config;
+use crate::config::{Config, ListenerName};
 use assembly::{app, cluster_options, key_floor};
 use audit::NodeAudit;
 use consigner_api::App;
@@ -110,7 +110,8 @@ impl Node {
             genesis_validators_root,
         };
         let mut parts = Parts::new(&config, secrets).await?;
-        let readiness = Readiness::default();
+        let api_tls = parts.listener_tls.iter().find(|(name, _)| *name == ListenerName::Api);
+        let readiness = Readiness::new(api_tls.map(|(_, tls)| tls.clone()));
         let options = cluster_options(&config, &parts, &readiness, &chain, on_fatal.clone());
         let (cluster, peers) = Cluster::open(options).await.context("the node's data")?;
         let background = CancellationToken::new();

@@ -1,9 +1,13 @@
-//! Whether this process is ready: not before its keys are imported and open, and not once it is stopping.
+//! Whether this process is ready: not before its keys are imported and open, not while its API certificate has expired,
+//! and not once it is stopping.
 //!
 //! An open key stays open, so a sealer that goes down later changes nothing here. `api` asks the cluster for its readiness
 //! separately.
 
 use consigner_api::NodeReadiness;
+use consigner_base::time::now_secs;
+use consigner_net::ReloadableTls;
+use consigner_net::tls::{Expiry, ExpiryKind};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
@@ -15,9 +19,16 @@ pub struct Readiness(Arc<Reasons>);
 struct Reasons {
     importing: AtomicBool,
     stopping: AtomicBool,
+    api_tls: Option<Arc<ReloadableTls>>,
 }
 
 impl Readiness {
+    /// For a node whose API listener has this TLS configuration.
+    #[must_use]
+    pub fn new(api_tls: Option<Arc<ReloadableTls>>) -> Self {
+        Self(Arc::new(Reasons { api_tls, ..Reasons::default() }))
+    }
+
     /// Sets whether keys are still being imported.
     pub fn set_importing(&self, importing: bool) {
         self.0.importing.store(importing, Ordering::Release);
@@ -49,15 +60,32 @@ impl Readiness {
             Some("the node is stopping")
         } else if self.0.importing.load(Ordering::Acquire) {
             Some("keys are being imported")
+        } else if self.0.api_tls.as_ref().is_some_and(|tls| has_own_expired(&tls.expiries(), now_secs())) {
+            Some("the certificate in api.tls has expired, so clients cannot connect: renew it")
         } else {
             None
         }
     }
 }
 
+/// Looks only at the node's own certificate, which comes first: clients may do without the others of its chain.
+fn has_own_expired(expiries: &[Expiry], now_secs: u64) -> bool {
+    let own = expiries.iter().find(|expiry| expiry.what == ExpiryKind::Certificate);
+    own.is_some_and(|own| own.unix < now_secs.cast_signed())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_the_nodes_own_certificate_ends_its_readiness() {
+        let expiries = [(ExpiryKind::Ca, 10), (ExpiryKind::Certificate, 100), (ExpiryKind::Certificate, 20)]
+            .map(|(what, unix)| Expiry { what, subject: String::new(), unix });
+
+        assert!(!has_own_expired(&expiries, 100));
+        assert!(has_own_expired(&expiries, 101));
+    }
 
     #[test]
     fn imports_and_keys_arrive_and_a_stop_is_for_ever() {
