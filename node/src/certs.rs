@@ -114,8 +114,7 @@ impl Key {
     /// Whether the certificate holds this key's public key.
     #[must_use]
     pub fn fits(&self, certificate: &CertificateInfo) -> bool {
-        let public = self.0.public_key_raw();
-        certificate.der.windows(public.len()).any(|bytes| bytes == public)
+        holds_key(certificate, &self.0)
     }
 
     /// A certificate request as PEM, for another CA.
@@ -134,6 +133,11 @@ impl Key {
     }
 }
 
+fn holds_key(certificate: &CertificateInfo, key: &KeyPair) -> bool {
+    let public = key.public_key_raw();
+    certificate.der.windows(public.len()).any(|bytes| bytes == public)
+}
+
 /// A CA that signs certificates, but no other CA.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
@@ -148,15 +152,41 @@ impl Authority {
         Ok((Self { issuer: Issuer::new(params, key.0), until: validity.until }, certificate))
     }
 
-    /// A CA that [`Self::create`] made. Its parameters are fixed, so name and key are enough to rebuild the issuer.
+    /// An existing CA, whoever made it. The file may hold other certificates too, such as those of its own issuers.
     pub fn open(cert_file: &Path, key_file: &Path) -> Result<Self> {
         let key = Key::read(key_file)?;
         let mut all = pem::certificates(cert_file)?.into_iter().filter_map(|der| CertificateInfo::parse(&der));
         let Some(own) = all.find(|certificate| key.fits(certificate)) else {
             bail!("{} is not the key of {}", key_file.display(), cert_file.display());
         };
-        let until = own.not_after.try_into().unwrap_or(0);
-        Ok(Self { issuer: Issuer::new(Self::parameters(&own.name)?, key.0), until })
+
+        let issuer = Issuer::from_ca_cert_der(&own.der.as_slice().into(), key.0);
+        let authority = Self {
+            issuer: issuer.with_context(|| format!("{} cannot be used as a CA", cert_file.display()))?,
+            until: own.not_after.try_into().unwrap_or(0),
+        };
+        authority.check_issues_for(&own).with_context(|| format!("{} cannot be used as a CA", cert_file.display()))?;
+        Ok(authority)
+    }
+
+    /// Checks that others will accept what this CA signs as coming from its certificate.
+    fn check_issues_for(&self, own: &CertificateInfo) -> Result<()> {
+        if !own.may_issue {
+            bail!("its certificate needs basicConstraints CA:TRUE, and keyCertSign among its key usages");
+        }
+
+        // The library cannot write every name that it reads, and names are compared byte by byte.
+        let sample = Subject::client("sample").parameters()?.signed_by(&Key::generate()?.0, &self.issuer)?;
+        if CertificateInfo::parse(sample.der()).is_none_or(|sample| sample.issuer != own.subject) {
+            bail!("its name repeats an attribute, such as DC or OU; make a CA whose name has each only once");
+        }
+        Ok(())
+    }
+
+    /// Whether this CA's key is in one of the certificates of a PEM file.
+    pub fn is_in(&self, file: &Path) -> Result<bool> {
+        let mut certificates = pem::certificates(file)?.into_iter().filter_map(|der| CertificateInfo::parse(&der));
+        Ok(certificates.any(|certificate| holds_key(&certificate, self.issuer.key())))
     }
 
     /// When the CA ends, in seconds since 1970.

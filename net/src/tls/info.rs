@@ -19,6 +19,12 @@ pub struct CertificateInfo {
     pub not_before: i64,
     /// End of its validity, in seconds since 1970.
     pub not_after: i64,
+    /// Its whole name, as DER.
+    pub subject: Vec<u8>,
+    /// The whole name of its issuer, as DER.
+    pub issuer: Vec<u8>,
+    /// Whether it is a CA's, and its key may sign certificates.
+    pub may_issue: bool,
     /// The certificate itself.
     pub der: Vec<u8>,
 }
@@ -34,6 +40,10 @@ impl CertificateInfo {
             hosts: hosts(&parsed),
             not_before: parsed.validity().not_before.timestamp(),
             not_after: parsed.validity().not_after.timestamp(),
+            subject: parsed.subject().as_raw().to_vec(),
+            issuer: parsed.issuer().as_raw().to_vec(),
+            may_issue: parsed.is_ca()
+                && parsed.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign())),
             der: der.to_vec(),
         })
     }
