@@ -23,6 +23,7 @@ pub mod keyholder;
 pub mod keys;
 pub mod manual;
 pub mod output;
+mod overview;
 mod platform;
 pub mod policy;
 pub mod progress;

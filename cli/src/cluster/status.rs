@@ -1,11 +1,9 @@
 //! `consigner cluster status`, once or with `--watch`.
 
-#[path = "status_overview.rs"]
-mod overview;
-
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{self, cell};
+use crate::overview;
 use clap::Args;
 use consigner_api::client::admin::{self, Endpoint};
 use consigner_api::client::{CallError, ClusterClient};
@@ -32,6 +30,7 @@ const EXAMPLES: &str = "Examples:
   consigner cluster status --dir ./consigner-dev --watch
   consigner cluster status --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem --json
 
+The first line is the verdict of the status page.
 LAG is the number of entries that a node has not applied yet; BOOT counts the starts of its data directory; ARCHIVE is what
 waits for the archive; SEALERS says whether every data key opens; CERTIFICATE is the one that ends first; WRITE is how long
 the disk takes for a write, ROUND TRIPS how far each other node is, TIMEOUTS how long each gets for an append or a vote;
@@ -56,7 +55,7 @@ struct Status {
     /// Which cluster answers at each endpoint.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     endpoints: Vec<Endpoint>,
-    /// Only with `--watch`, and not from an older node.
+    /// Not from an older node, and in JSON only with `--watch`.
     #[serde(flatten)]
     overview: Option<Overview>,
 }
@@ -66,8 +65,12 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
     if args.watch {
         return watch(args, &client).await;
     }
-    let status = fetch(&client).await?;
+
+    let status = if args.access.json { fetch(&client).await? } else { fetch_overview(&client).await? };
     if !args.access.printed_json(&status) {
+        if let Some(facts) = &status.overview {
+            output::line(&format!("{}\n", overview::verdict(facts)));
+        }
         output::line(&rendered(&status, time::now_secs().cast_signed()));
     }
     let is_ready = |status: &NodeStatus| {

@@ -5,8 +5,9 @@ use crate::doctor::host::Host;
 use crate::doctor::{self, report::DoctorReport};
 use crate::enclave::{EnclaveArgs, Trust};
 use crate::exit::{CommandResult, Exit, usage};
-use crate::output;
+use crate::{output, overview};
 use clap::Args;
+use consigner_api::client::admin;
 use consigner_devnet::deployment::Deployment;
 use consigner_node::user::User;
 use std::io::IsTerminal as _;
@@ -29,6 +30,9 @@ pub struct DoctorArgs {
     /// WARN counts as FAIL
     #[arg(long)]
     strict: bool,
+    /// Also print the checks that passed or were skipped
+    #[arg(long)]
+    all: bool,
 }
 
 const EXAMPLES: &str = "Examples:
@@ -38,16 +42,31 @@ const EXAMPLES: &str = "Examples:
   consigner doctor --profile mainnet --pcr0 \"$PCR0\"
   consigner doctor --config consigner.yaml --json --strict
 
-Each check is PASS, WARN, FAIL or SKIP (not looked at, with the reason). Nothing is changed.
+For a running cluster, the first line is the verdict of the status page. Each check is PASS, WARN, FAIL or SKIP (not
+looked at, with the reason); only WARN and FAIL are printed without --all or --json. Nothing is changed.
 Exit codes: 0 no FAIL (with --strict: no WARN either), 1 otherwise, 2 usage.";
 
 /// Runs the command.
 pub async fn main(args: DoctorArgs) -> CommandResult {
     let report = examine(&args).await?;
     if !args.access.printed_json(&report) {
-        output::line(&doctor::render::text(&report, std::io::stdout().is_terminal()));
+        if let Some(verdict) = verdict(&args).await {
+            output::line(&format!("{verdict}\n"));
+        }
+        output::line(&doctor::render::text(&report, args.all, std::io::stdout().is_terminal()));
     }
     Ok(if report.is_good(args.strict) { Exit::Done } else { Exit::Failed })
+}
+
+/// Whether the cluster signs, if one is examined. If it does not answer, the findings say why.
+async fn verdict(args: &DoctorArgs) -> Option<String> {
+    if args.config.is_some() {
+        return None;
+    }
+
+    let client = args.access.admin().ok()?;
+    let (_, facts) = admin::overview(&client, &admin::endpoints(&client).await).await.ok()?;
+    facts.as_ref().map(overview::verdict)
 }
 
 async fn examine(args: &DoctorArgs) -> CommandResult<DoctorReport> {

@@ -9,11 +9,14 @@ const WIDTH: usize = 116;
 /// The column where reasons start.
 const INDENT: usize = 6;
 
-/// The whole report.
-pub fn text(report: &DoctorReport, colour: bool) -> String {
+/// The warnings and failures of a report, or all of its findings.
+pub fn text(report: &DoctorReport, all: bool, colour: bool) -> String {
+    let mut findings = merged(&report.findings);
+    findings.retain(|(finding, _)| all || matches!(finding.status, Status::Warn | Status::Fail));
+
     let mut lines = Vec::new();
     let mut group: Option<Group> = None;
-    for (finding, scopes) in merged(&report.findings) {
+    for (finding, scopes) in findings {
         if group != Some(finding.group) {
             lines.extend([String::new(), finding.group.title().to_owned()]);
             group = Some(finding.group);
@@ -26,6 +29,9 @@ pub fn text(report: &DoctorReport, colour: bool) -> String {
         "{}: {} passed, {} warnings, {} failed, {} not looked at",
         report.subject, summary.pass, summary.warn, summary.fail, summary.skip
     ));
+    if !all {
+        lines.push("--all shows every check.".to_owned());
+    }
     lines.join("\n").trim_start().to_owned()
 }
 
@@ -106,13 +112,25 @@ WARN  Swap off or encrypted (host.swap) [machine]
       fix: swapoff
 
 c.yaml: 2 passed, 1 warnings, 0 failed, 0 not looked at";
-        assert_eq!(text(&report(), false), expected);
+        assert_eq!(text(&report(), true, false), expected);
+    }
+
+    #[test]
+    fn only_what_is_wrong_is_shown_by_default() {
+        let expected = "Machine and process
+WARN  Swap off or encrypted (host.swap) [machine]
+      swap on /dev/sda2
+      fix: swapoff
+
+c.yaml: 2 passed, 1 warnings, 0 failed, 0 not looked at
+--all shows every check.";
+        assert_eq!(text(&report(), false, false), expected);
     }
 
     #[test]
     fn colours_are_only_where_they_are_wanted() {
-        assert!(!text(&report(), false).contains('\u{1b}'));
-        assert!(text(&report(), true).contains("\u{1b}[33mWARN\u{1b}[0m"));
+        assert!(!text(&report(), true, false).contains('\u{1b}'));
+        assert!(text(&report(), true, true).contains("\u{1b}[33mWARN\u{1b}[0m"));
     }
 
     #[test]

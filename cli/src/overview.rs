@@ -1,4 +1,4 @@
-//! The facts of the status page as text, for `cluster status --watch`.
+//! The verdict and the facts of the status page as text.
 
 use crate::output::{self, cell};
 use consigner_api::wire::{Counts, Finding, IdleValidator, Overview, Refusal, Section};
@@ -10,7 +10,7 @@ const ROWS_MAX: usize = 3;
 const BARS: [char; 8] = ['▁', '▂', '▃', '▄', '▅', '▆', '▇', '█'];
 
 /// Whether everything is signing, and if not, why and what to do.
-pub(super) fn verdict(overview: &Overview) -> String {
+pub fn verdict(overview: &Overview) -> String {
     let verdict = &overview.verdict;
     let mut lines = vec![format!("{}: {}. {}", verdict.level.name().to_uppercase(), verdict.headline, verdict.summary)];
     for Finding { level, what, why, cure } in &overview.findings {
@@ -20,7 +20,7 @@ pub(super) fn verdict(overview: &Overview) -> String {
 }
 
 /// The last hour, and the sections that follow it on the page.
-pub(super) fn facts(overview: &Overview) -> String {
+pub fn facts(overview: &Overview) -> String {
     let row = |name: &str, pick: fn(&Counts) -> u64| {
         let total = pick(&overview.total(overview.minutes.len()));
         vec![name.to_owned(), total.to_string(), sparkline(overview, pick)]
@@ -81,7 +81,7 @@ fn refusal(refusal: &Refusal, overview: &Overview) -> String {
 }
 
 /// Joins lines. Names and reasons quote what callers sent, which must not steer the terminal or forge a line.
-pub(super) fn printable(lines: &[impl AsRef<str>]) -> String {
+pub fn printable(lines: &[impl AsRef<str>]) -> String {
     let visible =
         |letter: char| if letter.is_control() { letter.escape_default().collect() } else { letter.to_string() };
     lines.iter().map(|line| line.as_ref().chars().map(visible).collect::<String>()).collect::<Vec<_>>().join("\n")
