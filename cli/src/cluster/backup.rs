@@ -2,6 +2,7 @@
 //!
 //! The file is encrypted locally, so the nodes never learn the passphrase. It is read back before success is reported.
 
+use super::backup_keys::{MasterKeyArgs, NeededKey, needed_keys};
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
@@ -16,6 +17,7 @@ use consigner_keys::backup::{BackupPassphrase, decrypt, encrypt};
 use consigner_keys::secret_file::{SecretFile, SecretVariant};
 use consigner_node::files;
 use consigner_raft::{BackupSummary, Maxima, read_backup};
+use consigner_rules::State;
 use http::Method;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
@@ -37,7 +39,7 @@ pub(super) struct BackupArgs {
 
 #[derive(Debug, Subcommand)]
 enum BackupCommand {
-    /// Decrypt a backup, check all of it and print its summary
+    /// Decrypt a backup, check all of it, and name or try its master key
     #[command(after_help = EXAMPLES)]
     Verify(VerifyArgs),
 }
@@ -50,14 +52,16 @@ struct VerifyArgs {
     /// File with its passphrase
     #[arg(long, value_name = "FILE")]
     passphrase_file: PathBuf,
+    #[command(flatten)]
+    master_key: MasterKeyArgs,
     /// Print JSON for scripts
     #[arg(long)]
     json: bool,
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner cluster backup --dir ./consigner-dev --to backup.consigner --passphrase-file backup.pass
-  consigner cluster backup verify backup.consigner --passphrase-file backup.pass
+  consigner cluster backup --profile cluster/admin/profile.yaml --to backup.consigner --passphrase-file backup.pass
+  consigner cluster backup verify backup.consigner --passphrase-file backup.pass --key-file cluster/sealing.key
 
 The file holds sealed keys, histories and policy; no key in the clear. To sign with its keys one needs the passphrase and
 what the cluster's sealer needs (key file, KMS, Vault): keep those elsewhere. The cluster signs on meanwhile.
@@ -68,15 +72,16 @@ const PASSPHRASE_FILE_BYTES_MAX: u64 = 4096;
 
 pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     if let Some(BackupCommand::Verify(args)) = &args.command {
-        print(&args.file, &verify(args)?, args.json);
-        return Ok(Exit::Done);
+        return verify(args).await;
     }
+
     let (Some(to), Some(passphrase_file)) = (&args.to, &args.passphrase_file) else { return Ok(Exit::Usage) };
-    print(to, &make(&args.access.admin()?, to, passphrase_file).await?, args.access.json);
+    let (summary, state) = make(&args.access.admin()?, to, passphrase_file).await?;
+    print(to, &summary, &state, false, args.access.json);
     Ok(Exit::Done)
 }
 
-async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Result<BackupSummary> {
+async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Result<(BackupSummary, State)> {
     let passphrase = read_passphrase(passphrase_file)?;
     // Only a warning: a nightly backup must not fail over this.
     if !passphrase.is_as_typed() {
@@ -90,7 +95,7 @@ async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Resu
     }
     let answer = client.call(Method::GET, path::BACKUP, &[], Bytes::new(), LONG_TIMEOUT).await?.ok()?;
     let content = answer.response.body;
-    let (summary, _) = read_backup(&content).context(&answer.url)?;
+    let backup = read_backup(&content).context(&answer.url)?;
     let encrypted = tokio::task::spawn_blocking(move || encrypt(&passphrase, &content)).await;
     let Ok(encrypted) = encrypted else { bail!("the encryption of the backup panicked") };
     let file = encrypted.with_context(|| to.display().to_string())?;
@@ -103,13 +108,16 @@ async fn make(client: &ClusterClient, to: &Path, passphrase_file: &Path) -> Resu
     if read_file(to)? != file {
         bail!("{} does not hold what was written to it; it is no backup", to.display());
     }
-    Ok(summary)
+    Ok(backup)
 }
 
-fn verify(args: &VerifyArgs) -> Result<BackupSummary> {
+async fn verify(args: &VerifyArgs) -> CommandResult {
     let content = open(&args.file, &read_passphrase(&args.passphrase_file)?)?;
-    let (summary, _state) = read_backup(&content).with_context(|| args.file.display().to_string())?;
-    Ok(summary)
+    let (summary, state) = read_backup(&content).with_context(|| args.file.display().to_string())?;
+    let keys_opened = args.master_key.try_on(&state, summary.identity.cluster_id).await?;
+
+    print(&args.file, &summary, &state, keys_opened, args.json);
+    Ok(Exit::Done)
 }
 
 /// Reads and decrypts a backup file.
@@ -133,10 +141,14 @@ pub(super) fn read_passphrase(path: &Path) -> Result<BackupPassphrase> {
     BackupPassphrase::new(&SecretFile::new(content)).with_context(|| path.display().to_string())
 }
 
-fn print(file: &Path, summary: &BackupSummary, json: bool) {
+fn print(file: &Path, summary: &BackupSummary, state: &State, keys_opened: bool, json: bool) {
+    let master_keys = needed_keys(state);
     if json {
-        return output::json(&serde_json::json!({ "file": file, "backup": summary }));
+        return output::json(&serde_json::json!({
+            "file": file, "backup": summary, "master_keys": master_keys, "keys_opened": keys_opened,
+        }));
     }
+
     let BackupSummary { identity, position, keys, records, digest, members, taken_at_ms, node, version, .. } = summary;
     let at = position.map_or_else(|| "nothing".to_owned(), |at| format!("index {} of term {}", at.index, at.term));
     output::line(&format!("{}: the backup is good", file.display()));
@@ -150,6 +162,11 @@ fn print(file: &Path, summary: &BackupSummary, json: bool) {
     output::line(&format!("  up to     {at}, {records} records, digest {digest}"));
     output::line(&format!("  made      {} by node {node}, version {version}", format_ms(*taken_at_ms)));
     output::line(&format!("  keys      {keys} sealed"));
+    for NeededKey { sealer, name } in master_keys {
+        let name = name.unwrap_or_else(|| "unknown to this build".to_owned());
+        let tried = if keys_opened { "opens them" } else { "not tried: use `verify` with --key-file or --config" };
+        output::line(&format!("  master    {name} ({sealer}), {tried}"));
+    }
     output::line(&format!("  signed    {}", describe(&summary.maxima)));
 }
 

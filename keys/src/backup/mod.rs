@@ -8,4 +8,4 @@ mod reseal;
 mod reseal_tests;
 
 pub use container::{BackupPassphrase, decrypt, encrypt};
-pub use reseal::{ClusterSealers, Resealed, reseal_for};
+pub use reseal::{ClusterSealers, Resealed, check_keys, reseal_for};

@@ -1,6 +1,6 @@
-//! Seals the keys of a lost cluster for the cluster that is restored from it.
+//! Opens the keys of a lost cluster, and seals them for the cluster that is restored from it.
 
-use crate::sealing::{PlainDataKey, Sealers, reseal};
+use crate::sealing::{PlainDataKey, Sealers, reseal, unseal};
 use consigner_base::error::{Context as _, Error};
 use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::ClusterId;
@@ -37,16 +37,38 @@ pub async fn reseal_for(
     let opened = open_all(&old, data_keys, &keys).await?;
     let generated = new.sealers.in_use().generate(&new.cluster).await;
     let (record, data_key) = generated.context("no data key can be made for the new cluster")?;
-    let reseal_one = move |sealed: &Arc<SealedKey>| {
-        let from = opened.get(&sealed.data_key).with_context(|| {
-            let id = hex::encode(sealed.data_key);
-            format!("the key of {} lies under data key {id}, which is missing", sealed.public_key)
-        })?;
-        reseal(sealed, from, &data_key)
-    };
+    let reseal_one = move |sealed: &Arc<SealedKey>| reseal(sealed, data_key_of(sealed, &opened)?, &data_key);
     let resealed = tokio::task::spawn_blocking(move || keys.iter().map(reseal_one).collect::<Result<_, _>>()).await;
     let keys = resealed.map_err(|_| Error::new("sealing the keys anew panicked"))??;
     Ok(Resealed { data_keys: vec![record], keys })
+}
+
+/// Opens every key as a restore would, and keeps none.
+pub async fn check_keys(
+    old: ClusterSealers<'_>,
+    data_keys: &[DataKey],
+    keys: Vec<Arc<SealedKey>>,
+) -> Result<(), Error> {
+    let opened = open_all(&old, data_keys, &keys).await?;
+    let cluster = old.cluster;
+
+    let checked = tokio::task::spawn_blocking(move || {
+        for sealed in keys {
+            unseal(data_key_of(&sealed, &opened)?, &cluster, &sealed)?;
+        }
+        Ok(())
+    });
+    checked.await.map_err(|_| Error::new("opening the keys panicked"))?
+}
+
+fn data_key_of<'a>(
+    sealed: &SealedKey,
+    opened: &'a BTreeMap<[u8; 16], PlainDataKey>,
+) -> Result<&'a PlainDataKey, Error> {
+    opened.get(&sealed.data_key).with_context(|| {
+        let id = hex::encode(sealed.data_key);
+        format!("the key of {} lies under data key {id}, which is missing", sealed.public_key)
+    })
 }
 
 /// Unwraps only the data keys in use: the master key of an unused one may no longer exist.

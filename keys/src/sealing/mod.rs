@@ -30,7 +30,7 @@ pub use aws_kms::{AWS_KMS_SEALER, AwsKmsSealer};
 pub(crate) use cipher::Cipher;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error};
-use consigner_rules::command::SealedKey;
+use consigner_rules::command::{DataKey, SealedKey};
 use consigner_rules::primitives::{ClusterId, PublicKey};
 pub use key_file::KeyFileError;
 pub use keyholder::{KeyholderSealer, ReadLocalSealer};
@@ -167,6 +167,20 @@ pub fn reseal(sealed: &SealedKey, from: &PlainDataKey, to: &PlainDataKey) -> Res
         bail!("the record of {public_key} holds the secret key of another validator");
     }
     Ok(resealed)
+}
+
+/// The master key that a data key needs: a fingerprint, a KMS key or a key in Vault. `None` if this build cannot tell.
+#[must_use]
+pub fn master_key_of(data_key: &DataKey) -> Option<String> {
+    #[cfg(feature = "aws")]
+    if let Ok(record) = record::RemoteRecord::parse(data_key, AWS_KMS_SEALER) {
+        return Some(record.master_key.to_owned());
+    }
+    #[cfg(feature = "vault")]
+    if let Ok(record) = record::RemoteRecord::parse(data_key, VAULT_TRANSIT_SEALER) {
+        return Some(record.master_key.to_owned());
+    }
+    MasterKey::fingerprint_in(data_key).ok().map(hex::encode)
 }
 
 /// Associated data of a sealed key; all parts have fixed lengths, so no two contexts share their bytes.
