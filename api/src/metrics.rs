@@ -4,7 +4,7 @@
 
 use crate::error::{ApiError, Exhausted};
 use consigner_rules::{ParseError, SigningType, Violation};
-use metrics::{Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, histogram};
+use metrics::{Histogram, Unit, counter, describe_counter, describe_gauge, describe_histogram, gauge, histogram};
 use std::time::Duration;
 
 const SIGNING_DURATION: &str = "signing_bls_signing_duration";
@@ -92,6 +92,11 @@ fn start_at_zero() {
     }
     // Registering a summary is enough for it to be exported.
     let _summaries = [histogram!(SIGNING_DURATION), block_agreements(), attestation_agreements()];
+}
+
+/// This node has handed out a backup.
+pub(crate) fn backed_up(taken_at_ms: u64) {
+    gauge!("consigner_last_backup_seconds").set((taken_at_ms / 1000) as f64);
 }
 
 /// An event was audited.

@@ -6,6 +6,7 @@ use crate::admission::Admin;
 use crate::audit::{Operation, Outcome};
 use crate::cluster::BARRIER_DEADLINE;
 use crate::error::ApiError;
+use crate::metrics;
 use axum::response::{IntoResponse as _, Response};
 use consigner_base::time::now_ms;
 use consigner_raft::BackupError;
@@ -23,6 +24,8 @@ pub(crate) async fn get(mut admin: Admin) -> Result<Response, ApiError> {
     let reason =
         &format!("{} sealed keys, histories of {validators} validators, digest {}", summary.keys, summary.digest);
     admin.app.audit.record_outcome(&admin.event(Operation::ClusterBackup, Outcome::Done, reason)).await?;
+
+    metrics::backed_up(summary.taken_at_ms);
     Ok(([(CONTENT_TYPE, OCTETS)], content).into_response())
 }
 

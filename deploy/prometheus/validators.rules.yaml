@@ -1,0 +1,67 @@
+# Prometheus alerting rules for what happens to the validators, whatever the nodes say of themselves. See docs/MONITORING.md.
+groups:
+  - name: consigner-validators
+    rules:
+      - record: consigner:cluster_keys
+        expr: |
+          max by (job, cluster_id) (
+            signing_signers_loaded_count * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info
+          )
+      - record: consigner:cluster_attestation_rate
+        expr: |
+          sum by (job, cluster_id) (
+            sum without (type, outcome) (rate(consigner_sign_requests_total{type="ATTESTATION",outcome="signed"}[90s]))
+            * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info
+          )
+      - record: consigner:cluster_attestations_per_epoch
+        # Counts the validators that are active, which the keys do not. The last value stays while nothing is signed.
+        expr: |
+          (avg_over_time(consigner:cluster_attestation_rate[30m]) * 384 and consigner:cluster_attestation_rate > 0)
+          or last_over_time(consigner:cluster_attestations_per_epoch[1h])
+      - alert: ConsignerSigningStopped
+        # A validator attests once in an epoch, in a random slot. The fewer there are, the longer a silence may be chance.
+        expr: |
+          (
+            (consigner:cluster_attestation_rate == 0 and consigner:cluster_attestations_per_epoch >= 200)
+            or (max_over_time(consigner:cluster_attestation_rate[150s]) == 0 and consigner:cluster_attestations_per_epoch >= 32)
+            or (max_over_time(consigner:cluster_attestation_rate[12m]) == 0 and consigner:cluster_attestations_per_epoch > 0)
+          )
+          and consigner:cluster_keys > 0
+        for: 30s
+        labels: {severity: critical}
+        annotations:
+          summary: "Cluster {{ $labels.cluster_id }} has stopped signing attestations"
+          description: >-
+            The cluster was signing attestations and has stopped: for 2 minutes with 200 or more active validators, for about 4
+            with 32 or more, and for 14 with fewer. The nodes may be healthy. If `consigner cluster status` names no cause, the
+            requests do not arrive: check the validator clients, their beacon nodes, the balancer and all of their certificates.
+            If every validator has exited or moved away, delete the keys to end the alert.
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignersigningstopped
+      - alert: ConsignerExitOrDepositSigned
+        expr: increase(consigner_sign_requests_total{type=~"VOLUNTARY_EXIT|DEPOSIT",outcome="signed"}[15m]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} has signed a {{ $labels.type }}"
+          description: >-
+            A signed exit or deposit cannot be taken back, and whoever holds it can publish it at any time. `consigner audit show`
+            on that node names the client and the key. If nobody planned this, shut the client out at once with `consigner policy
+            apply --withdraw NAME`, and check who else may sign exits (docs/ACCESS.md#policy).
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerexitordepositsigned
+      - record: consigner:cluster_last_backup_seconds
+        # A node forgets its last backup when it restarts.
+        expr: |
+          max by (job, cluster_id) (
+            consigner_last_backup_seconds * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info
+            or last_over_time(consigner:cluster_last_backup_seconds[1h])
+          )
+      - alert: ConsignerBackupOld
+        expr: consigner:cluster_keys > 0 unless time() - consigner:cluster_last_backup_seconds < 86400
+        for: 2h
+        labels: {severity: warning}
+        annotations:
+          summary: "Cluster {{ $labels.cluster_id }} has no backup from the last 26 hours"
+          description: >-
+            The cluster holds keys, and no node has handed out a backup for over a day. If most disks are lost, the keys that
+            were imported since the last one must come from their keystores. Run `consigner cluster backup`, and repair the job
+            that should do so daily (docs/OPERATIONS.md#backup).
+          runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerbackupold
