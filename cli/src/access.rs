@@ -96,6 +96,14 @@ impl AccessArgs {
         Ok(self.completed(true).map_err(usage)?.members)
     }
 
+    /// The file with the cluster's first policy, if a profile names the cluster and such a file.
+    pub(super) fn first_policy(&self) -> CommandResult<Option<PathBuf>> {
+        if self.dir.is_some() {
+            return Ok(None);
+        }
+        Ok(self.completed(true).map_err(usage)?.policy)
+    }
+
     /// The enclaves that a profile accepts, if one names the cluster.
     pub(super) fn enclave(&self) -> CommandResult<Measurements> {
         if self.dir.is_some() {

@@ -2,6 +2,7 @@
 
 use crate::access::AccessArgs;
 use crate::exit::{CommandError, CommandResult, Exit, failed, usage};
+use crate::policy::FirstPolicy;
 use crate::{durations, output};
 use clap::Args;
 use consigner_api::client::{self, CallError, ClusterClient, QUICK_TIMEOUT, admin};
@@ -10,6 +11,7 @@ use consigner_base::error::one_line;
 use consigner_node::config::profile;
 use http::StatusCode;
 use std::cell::RefCell;
+use std::path::PathBuf;
 use std::time::Duration;
 
 #[derive(Debug, Args)]
@@ -23,6 +25,9 @@ pub(super) struct InitArgs {
     /// Retry this long (90s, 10m) until all endpoints and members answer; succeed if they are a cluster already
     #[arg(long, value_name = "DURATION", value_parser = durations::seconds)]
     wait: Option<Duration>,
+    /// The policy to start with; a cluster that has a policy or keys is left as it is [default: `policy` of the profile]
+    #[arg(long, value_name = "FILE")]
+    policy: Option<PathBuf>,
 }
 
 const EXAMPLES: &str = "Examples:
@@ -50,11 +55,15 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
     if members.is_empty() {
         return Err(usage(NO_MEMBERS));
     }
+    let policy_file = args.policy.clone().or(args.access.first_policy()?);
+    let policy = policy_file.map(FirstPolicy::read).transpose()?;
+
     let client = args.access.admin()?;
     let outcome = match args.wait {
         Some(wait) => form_within(wait, &client, &members).await?,
         None => form_at_once(&client, &members, !args.access.members()?.is_empty()).await?,
     };
+    let is_in_use = matches!(&outcome, Outcome::Found { status, .. } if holds_keys(status));
     let (cluster, state) = match outcome {
         Outcome::Formed(cluster) => (cluster, "is initialised"),
         Outcome::Found { url, status } if args.wait.is_some() => {
@@ -67,10 +76,19 @@ pub(super) async fn main(args: &InitArgs) -> CommandResult {
             )));
         }
     };
+
+    if let Some(policy) = policy {
+        policy.apply(&client, is_in_use).await?;
+    }
+
     if !args.access.printed_json(&cluster) {
         output::line(&format!("cluster {} of {} members {state}", cluster.cluster_id, cluster.members.len()));
     }
     Ok(Exit::Done)
+}
+
+fn holds_keys(status: &ClusterStatus) -> bool {
+    status.nodes.iter().filter_map(|node| node.status.as_ref()).any(|node| node.keys > 0)
 }
 
 /// Skips endpoints that do not answer, as every command does; but if a profile says that they are the members, a silent

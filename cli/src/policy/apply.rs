@@ -1,11 +1,12 @@
 //! `consigner policy apply`.
 
+use super::edit::Edits;
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, Exit, usage};
+use crate::exit::{CommandResult, Exit, failed, usage};
 use crate::output;
-use clap::Args;
-use consigner_api::client::QUICK_TIMEOUT;
-use consigner_api::wire::{ApplyPolicy, PolicyApplied, path};
+use clap::{ArgGroup, Args};
+use consigner_api::client::{ClusterClient, QUICK_TIMEOUT};
+use consigner_api::wire::{ApplyPolicy, CurrentPolicy, PolicyApplied, path};
 use consigner_base::file::{read as read_file, read_stream};
 use consigner_base::text;
 use consigner_node::report::no_break_space_hint;
@@ -17,13 +18,15 @@ use std::path::{Path, PathBuf};
 
 /// `consigner policy apply`.
 #[derive(Debug, Args)]
-#[command(after_help = EXAMPLES)]
+#[command(after_help = EXAMPLES, group = ArgGroup::new("change").multiple(true).conflicts_with_all(["file", "replaces"]))]
 pub(super) struct ApplyArgs {
     #[command(flatten)]
     access: AccessArgs,
     /// The document, YAML; - reads it from standard input
-    #[arg(value_name = "FILE")]
-    file: PathBuf,
+    #[arg(value_name = "FILE", required_unless_present = "change")]
+    file: Option<PathBuf>,
+    #[command(flatten)]
+    edits: Edits,
     /// Only show what would change
     #[arg(long)]
     dry_run: bool,
@@ -33,25 +36,31 @@ pub(super) struct ApplyArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner policy apply --dir ./consigner-dev policy.yaml --dry-run
-  consigner policy apply --dir ./consigner-dev policy.yaml
+  consigner policy apply --profile cluster/admin/profile.yaml --grant teku-2=validator
+  consigner policy apply --profile cluster/admin/profile.yaml --withdraw teku-1
+  consigner policy apply --profile cluster/admin/profile.yaml policy.yaml --dry-run
   consigner policy apply --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
     --key admin-key.pem policy.yaml --replaces 7
 
 When the command returns, no node uses the old policy any more. A policy that would lock you out is refused. The command
-is safe to repeat. Exit codes: 0 applied, 1 refused or outcome unknown, 2 usage or an invalid document.";
+is safe to repeat, but --withdraw fails for a name that the policy lacks, which may be misspelled.
+Exit codes: 0 applied, 1 refused or outcome unknown, 2 usage or an invalid document.";
 
 pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
-    let (policy, _) = read(&args.file).map_err(usage)?;
+    let document = args.file.as_deref().map(read).transpose().map_err(usage)?;
     let client = args.access.admin()?;
-    let dry_run = ApplyPolicy { policy, dry_run: true, replaces: None };
+    let (dry_run, known_warnings) = match document {
+        Some((policy, _)) => (ApplyPolicy { policy, dry_run: true, replaces: None }, Vec::new()),
+        None => edited(&client, &args.edits).await?,
+    };
+
     // Both requests go to one node: after a lost answer, a retry on another would mistake this change for somebody
     // else's.
     let (node, planned) = client
         .first_to_answer(async |node| node.post_within(path::POLICY_APPLY, &dry_run, QUICK_TIMEOUT).await)
         .await?;
     if !args.access.json {
-        print_changes(&planned);
+        print_changes(&planned, &known_warnings);
     }
     let PolicyApplied { version, changes, warnings } = if args.dry_run {
         planned
@@ -66,6 +75,22 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
         output::line(&format!("{note}the policy is at version {version}"));
     }
     Ok(Exit::Done)
+}
+
+/// A dry run of the cluster's own policy with these edits, and the warnings that the policy earned without them.
+async fn edited(client: &ClusterClient, edits: &Edits) -> CommandResult<(ApplyPolicy, Vec<String>)> {
+    let CurrentPolicy { version, policy, .. } = client.get(path::POLICY).await?;
+    let document = policy
+        .ok_or_else(|| failed("the cluster has no policy to change: apply a document first (docs/ACCESS.md#policy)"))?;
+    let mut policy = Policy::parse(&document).map_err(|error| {
+        failed(format!("the cluster's policy cannot be read: {error}. Use the version of consigner that the nodes run"))
+    })?;
+
+    let known_warnings = policy.warnings();
+    edits.apply_to(&mut policy).map_err(failed)?;
+
+    // With the version that was read, a simultaneous change is refused instead of undone.
+    Ok((ApplyPolicy { policy: policy.to_yaml(), dry_run: true, replaces: Some(version) }, known_warnings))
 }
 
 /// Reads and parses the document locally, so that an error names the file's line and column.
@@ -85,14 +110,14 @@ pub fn read(file: &Path) -> Result<(String, Policy), String> {
 }
 
 /// Warnings go to stderr, so that a redirect does not hide them.
-fn print_changes(applied: &PolicyApplied) {
+fn print_changes(applied: &PolicyApplied, known_warnings: &[String]) {
     for change in &applied.changes {
         output::line(change);
     }
     if applied.changes.is_empty() {
         output::line("no change");
     }
-    for warning in &applied.warnings {
+    for warning in applied.warnings.iter().filter(|warning| !known_warnings.contains(warning)) {
         output::complain(&format!("warning: {warning}"));
     }
 }

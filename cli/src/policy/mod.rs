@@ -2,10 +2,13 @@
 
 mod apply;
 mod check;
+mod edit;
+mod first;
 mod show;
 mod token;
 
 pub(super) use apply::read;
+pub(super) use first::FirstPolicy;
 
 use crate::exit::CommandResult;
 use clap::{Args, Subcommand};
@@ -31,7 +34,7 @@ docs/ACCESS.md describes the document. Exit codes: 0 done or allowed, 1 failed o
 enum PolicyCommand {
     /// Print the policy that the cluster enforces
     Show(show::ShowArgs),
-    /// Replace the policy of the cluster with a document
+    /// Replace the policy of the cluster with a document, or admit or shut out a client
     Apply(apply::ApplyArgs),
     /// Check whether a caller may do something, and which rule allows it
     Check(check::CheckArgs),

@@ -21,7 +21,7 @@ const PCR8: &str = "CONSIGNER_PCR8";
 const ROOT_CA: &str = "CONSIGNER_ROOT_CA";
 
 /// The keys of a profile file.
-const KEYS: [&str; 8] = ["endpoint", "ca", "cert", "key", "members", "pcr0", "pcr8", "root-ca"];
+const KEYS: [&str; 9] = ["endpoint", "ca", "cert", "key", "members", "policy", "pcr0", "pcr8", "root-ca"];
 
 /// The profile that is read when none is named, in the user's configuration directory.
 const DEFAULT_FILE: &str = "profile.yaml";
@@ -42,6 +42,8 @@ pub struct Profile {
     pub key: Option<PathBuf>,
     /// The nodes that `cluster init` makes a cluster of.
     pub members: Vec<InitMember>,
+    /// The policy with which `cluster init` starts the cluster.
+    pub policy: Option<PathBuf>,
     /// The enclaves that may be given secrets.
     pub enclave: Measurements,
 }
@@ -71,9 +73,15 @@ impl Profile {
             let enclave = Self::read(&file, env).ok().filter(is_meant).unwrap_or_default().enclave;
             return Ok(Self { enclave, ..self });
         }
-        let Self { endpoints, ca, cert, key, members, enclave } = Self::read(&file, env)?;
-        let endpoints = if self.endpoints.is_empty() { endpoints } else { self.endpoints };
-        Ok(Self { endpoints, ca: self.ca.or(ca), cert: self.cert.or(cert), key: self.key.or(key), members, enclave })
+
+        let read = Self::read(&file, env)?;
+        Ok(Self {
+            endpoints: if self.endpoints.is_empty() { read.endpoints } else { self.endpoints },
+            ca: self.ca.or(read.ca),
+            cert: self.cert.or(read.cert),
+            key: self.key.or(read.key),
+            ..read
+        })
     }
 
     /// The keys that every command needs and that have no value.
@@ -135,6 +143,7 @@ impl Profile {
                 self.enclave.pcr8 = Some(Measurements::parse_pcr(&joined(value).ok_or("must be a measurement")?)?);
                 return Ok(());
             }
+            "policy" => &mut self.policy,
             "root-ca" => &mut self.enclave.root_ca,
             "ca" => &mut self.ca,
             "cert" => &mut self.cert,
@@ -147,7 +156,7 @@ impl Profile {
         *file = match value {
             Value::Null => None,
             Value::Text(text) => Some(base.join(path(text, env)?)),
-            Value::List(_) | Value::Map(_) => return Err("must be the path of one PEM file".to_owned()),
+            Value::List(_) | Value::Map(_) => return Err("must be the path of one file".to_owned()),
         };
         Ok(())
     }

@@ -74,15 +74,18 @@ fn a_broken_profile_is_named_by_line_and_stops_no_complete_command() {
     for (text, said) in [
         (
             "ca: a\nendpoints: a:1",
-            "profile.yaml:2: endpoints: unknown key; a profile has endpoint, ca, cert, key, members, pcr0, pcr8, root-ca; did you mean endpoint?",
+            "profile.yaml:2: endpoints: unknown key; a profile has endpoint, ca, cert, key, members, policy, pcr0, pcr8, root-ca; did you mean endpoint?",
         ),
         ("endpoint: http://a:1", "profile.yaml:1: endpoint: http://a:1: nodes speak TLS only; write https://a:1"),
-        ("ca: [a, b]", "profile.yaml:1: ca: must be the path of one PEM file"),
+        ("ca: [a, b]", "profile.yaml:1: ca: must be the path of one file"),
         (
             "key: |\n  -----BEGIN PRIVATE KEY-----\n  c2VjcmV0\n",
             "key: holds PEM text; put that into a file and give its path",
         ),
-        ("CONSIGNER_CA=a", "a profile is YAML with the keys endpoint, ca, cert, key, members, pcr0, pcr8, root-ca"),
+        (
+            "CONSIGNER_CA=a",
+            "a profile is YAML with the keys endpoint, ca, cert, key, members, policy, pcr0, pcr8, root-ca",
+        ),
         ("members: [\"1,a\"]", "profile.yaml:1: members: \"1,a\": PEER-HOST:PORT is missing"),
     ] {
         let home = home(&[("profile.yaml", text)]);

@@ -1,0 +1,70 @@
+//! The policy with which `consigner cluster init` starts a cluster.
+
+use super::apply::read;
+use crate::exit::{CommandResult, failed, usage};
+use crate::output;
+use consigner_api::client::{self, CallError, ClusterClient};
+use consigner_api::wire::{ApplyPolicy, CurrentPolicy, PolicyApplied, path};
+use consigner_base::error::one_line;
+use http::StatusCode;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// A cluster that was just formed must first elect a leader.
+const WAIT: Duration = Duration::from_secs(60);
+
+/// A valid document, read before the cluster is formed.
+pub struct FirstPolicy {
+    file: PathBuf,
+    document: String,
+}
+
+impl FirstPolicy {
+    /// Reads and parses the file.
+    pub fn read(file: PathBuf) -> CommandResult<Self> {
+        let (document, _) = read(&file).map_err(usage)?;
+        Ok(Self { file, document })
+    }
+
+    /// Applies the policy, unless the cluster has one. A cluster that is in use keeps its rights.
+    pub async fn apply(&self, client: &ClusterClient, is_in_use: bool) -> CommandResult<()> {
+        let applied = client::retry(WAIT, CallError::may_pass, || self.try_to_apply(client, is_in_use)).await;
+
+        applied.map_err(|error| {
+            failed(format!(
+                "the cluster is formed, but its policy was not applied: {}. Run `consigner policy apply {}`",
+                one_line(&error),
+                self.file.display()
+            ))
+        })
+    }
+
+    async fn try_to_apply(&self, client: &ClusterClient, is_in_use: bool) -> Result<(), CallError> {
+        let version = match client.get(path::POLICY).await {
+            Ok(CurrentPolicy { policy: None, version, .. }) => version,
+            // Without a policy an administrator may do everything, so a refusal also means that there is one.
+            Ok(_) | Err(CallError::Status { status: StatusCode::FORBIDDEN, .. }) => return Ok(()),
+            Err(error) => return Err(error),
+        };
+
+        if is_in_use {
+            output::complain(&format!(
+                "warning: the cluster holds keys and has no policy, so it is left as it is. To start with one, run \
+                 `consigner policy apply {}`",
+                self.file.display()
+            ));
+            return Ok(());
+        }
+
+        let request = ApplyPolicy { policy: self.document.clone(), dry_run: false, replaces: Some(version) };
+        match client.post(path::POLICY_APPLY, &request).await {
+            Ok(PolicyApplied { .. }) => Ok(()),
+            // Another run of the command may have been faster.
+            Err(error @ CallError::Status { status: StatusCode::CONFLICT, .. }) => {
+                let current: CurrentPolicy = client.get(path::POLICY).await?;
+                current.policy.map(drop).ok_or(error)
+            }
+            Err(error) => Err(error),
+        }
+    }
+}
