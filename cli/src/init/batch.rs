@@ -47,7 +47,7 @@ impl Batch {
         self.created.push(self.entry(file, content.as_ref(), mode));
     }
 
-    /// Adds a file that can be made again at any time: never a key.
+    /// Adds a file that may exist already. A key is replaced only if the operator has asked for that.
     pub fn replace(&mut self, file: &str, content: impl AsRef<[u8]>, mode: u32) {
         let entry = self.entry(file, content.as_ref(), mode);
         if entry.path.exists() { self.replaced.push(entry) } else { self.created.push(entry) }

@@ -24,13 +24,7 @@ impl Issuers {
     pub fn create(plan: &Plan, days: u16, batch: &mut Batch) -> Result<Self> {
         let mut authorities = BTreeMap::new();
         for ca in Ca::ALL {
-            let key = Key::generate()?;
-            batch.create(&ca.key_file(), key.pem(), SECRET);
-            // Browsers tell the CAs of several clusters apart by name.
-            let name = format!("Consigner {:.8} {} CA", plan.cluster_id, ca.name());
-            let (authority, certificate) = Authority::create(&name, key, Validity::days(CA_DAYS))?;
-            batch.create(&ca.cert_file(), certificate, PUBLIC);
-            authorities.insert(ca, authority);
+            authorities.insert(ca, create_authority(&ca_name(plan, ca), &[ca.cert_file(), ca.key_file()], batch)?);
         }
         Ok(Self { authorities, validity: Validity::days(days) })
     }
@@ -44,7 +38,7 @@ impl Issuers {
             let authority = Authority::open(&batch.path(&ca.cert_file()), &batch.path(&ca.key_file()))
                 .with_context(|| format!("the {name}' CA cannot sign; bring back the folder ca as `init` wrote it"))?;
             let end = time::format_secs(authority.until());
-            let cure = "replace it as docs/ACCESS.md says under \"Replace certificates\"";
+            let cure = format!("replace it, starting with `consigner init renew --add-ca {name}`");
             if authority.until() <= time::now_secs() {
                 bail!("the {name}' CA ended at {end}: {cure}");
             }
@@ -54,6 +48,20 @@ impl Issuers {
             authorities.insert(ca, authority);
         }
         Ok(Self { authorities, validity })
+    }
+
+    /// Warns of each CA that was exchanged in place, without the steps that keep a running cluster signing.
+    pub fn warn_if_distrusted(&self, holders: &[Holder], batch: &Batch) {
+        for (ca, authority) in &self.authorities {
+            if first_to_distrust(holders, *ca, authority, batch).is_some() {
+                output::complain(&format!(
+                    "warning: the {0}' CA is a new one, and nobody trusts it yet. A running cluster signs nothing from \
+                     the first new folder that you hand out until the last. To avoid that, bring back your copy of this \
+                     directory and follow docs/runbooks/replace-a-ca.md",
+                    ca.name()
+                ));
+            }
+        }
     }
 
     /// When the first of the new certificates ends.
@@ -67,15 +75,31 @@ impl Issuers {
     }
 }
 
+/// Browsers tell the CAs of several clusters apart by name.
+pub(super) fn ca_name(plan: &Plan, ca: Ca) -> String {
+    format!("Consigner {:.8} {} CA", plan.cluster_id, ca.name())
+}
+
+/// Makes a CA in these two new files.
+pub(super) fn create_authority(
+    name: &str,
+    [cert_file, key_file]: &[String; 2],
+    batch: &mut Batch,
+) -> Result<Authority> {
+    let key = Key::generate()?;
+    batch.create(key_file, key.pem(), SECRET);
+
+    let (authority, certificate) = Authority::create(name, key, Validity::days(CA_DAYS))?;
+    batch.create(cert_file, certificate, PUBLIC);
+    Ok(authority)
+}
+
 /// Gives each holder a new key, and a certificate or, without issuers, a request.
 pub(super) fn enroll(holders: &[Holder], issuers: Option<&Issuers>, batch: &mut Batch) -> Result<()> {
     for holder in holders {
         let key = Key::generate()?;
         batch.create(&holder.key_file, key.pem(), SECRET);
-        if let Some(Bundle::Pkcs12 { password_file, .. }) = &holder.bundle {
-            // No line end: some clients would take it as part of the password.
-            batch.create(password_file, random_hex::<16>()?, SECRET);
-        }
+        add_password(holder, batch)?;
         match issuers {
             Some(issuers) => issuers.issue(holder, &key, batch)?,
             None => batch.create(&holder.request_file(), key.request(&holder.subject)?, PUBLIC),
@@ -84,9 +108,29 @@ pub(super) fn enroll(holders: &[Holder], issuers: Option<&Issuers>, batch: &mut 
     Ok(())
 }
 
+/// Gives a holder another key, and a certificate for it.
+pub(super) fn replace_key(holder: &Holder, issuers: &Issuers, batch: &mut Batch) -> Result<()> {
+    let key = Key::generate()?;
+    add_password(holder, batch)?;
+    issuers.issue(holder, &key, batch)?;
+    batch.replace(&holder.key_file, key.pem(), SECRET);
+    Ok(())
+}
+
+/// An existing password stays, because clients have it in their configuration.
+fn add_password(holder: &Holder, batch: &mut Batch) -> Result<()> {
+    if let Some(Bundle::Pkcs12 { password_file, .. }) = &holder.bundle
+        && !batch.path(password_file).exists()
+    {
+        // No line end: some clients would take it as part of the password.
+        batch.create(password_file, random_hex::<16>()?, SECRET);
+    }
+    Ok(())
+}
+
 /// Puts a certificate chain into the holder's folder, in each form, with the CAs that it trusts.
 pub(super) fn place(holder: &Holder, key: &Key, chain: &str, batch: &mut Batch) -> Result<()> {
-    let trusted = holder.trusts.iter().map(|(ca, copy)| Ok((copy, read_certificates(batch, &ca.cert_file())?)));
+    let trusted = holder.trusts.iter().map(|(ca, copy)| Ok((copy, trusted_certificates(*ca, batch)?)));
     let trusted = trusted.collect::<Result<Vec<_>>>()?;
     match &holder.bundle {
         Some(Bundle::Pem { file }) => {
@@ -103,6 +147,28 @@ pub(super) fn place(holder: &Holder, key: &Key, chain: &str, batch: &mut Batch) 
     }
     batch.replace(&holder.cert_file, chain, PUBLIC);
     Ok(())
+}
+
+/// The certificates by which a group is recognized: those of its CA, and while that is being replaced, of the other too.
+pub(super) fn trusted_certificates(ca: Ca, batch: &Batch) -> Result<String> {
+    let mut certificates = read_certificates(batch, &ca.cert_file())?;
+    for [cert_file, _] in [ca.next_files(), ca.previous_files()] {
+        if batch.path(&cert_file).exists() {
+            certificates += &read_certificates(batch, &cert_file)?;
+        }
+    }
+    Ok(certificates)
+}
+
+/// The first holder whose folder does not trust this authority as the CA of a group.
+pub(super) fn first_to_distrust<'a>(
+    holders: &'a [Holder],
+    ca: Ca,
+    authority: &Authority,
+    batch: &Batch,
+) -> Option<&'a Holder> {
+    let lacks_it = |copy: &str| authority.is_in(&batch.path(copy)).is_ok_and(|is_in| !is_in);
+    holders.iter().find(|holder| holder.copy_of(ca).is_some_and(lacks_it))
 }
 
 /// Certificates that the operator has supplied, in a form that curl and HAProxy read too.

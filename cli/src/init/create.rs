@@ -45,6 +45,9 @@ pub(super) struct CreateArgs {
     /// Name of the administrator
     #[arg(long, value_name = "NAME", default_value = "admin", value_parser = holder_name)]
     admin: String,
+    /// Start without a policy: the clients may then sign everything, exits and deposits included
+    #[arg(long)]
+    no_policy: bool,
     /// Where validator clients call HAProxy; by default it runs beside each of them
     #[arg(long, value_name = "HOST[:PORT]", default_value = "localhost", value_parser = Host::parse)]
     balancer: Host,
@@ -114,6 +117,8 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         nodes: nodes(&args.hosts)?,
         clients: args.clients.clone(),
         admin: args.admin.clone(),
+        further_admins: Vec::new(),
+        has_policy: !args.no_policy,
         balancer: args.balancer.clone(),
         proxy_from: args.proxy_from,
         allow: allowed(args)?,
@@ -134,7 +139,10 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
     for node in &plan.nodes {
         texts::add_folder(&plan, node, &mut batch)?;
     }
-    batch.create(texts::PROFILE_FILE, texts::profile(&plan), PUBLIC);
+    batch.create(texts::PROFILE_FILE, texts::profile(&plan, &plan.admin), PUBLIC);
+    if plan.has_policy {
+        batch.create(texts::POLICY_FILE, texts::policy(&plan), PUBLIC);
+    }
     batch.create(texts::HAPROXY_FILE, texts::haproxy(&plan, dir), PUBLIC);
     batch.create(PLAN_FILE, serde_json::to_string_pretty(&plan)? + "\n", PUBLIC);
     if args.requests {

@@ -1,4 +1,4 @@
-//! `consigner init client` and `init node`: one more folder in the directory.
+//! `consigner init client`, `init admin` and `init node`: one more folder in the directory.
 
 use super::batch::Batch;
 use super::certificates::{Issuers, enroll};
@@ -21,6 +21,17 @@ pub(super) struct ClientArgs {
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
     /// Name of the client, the common name of its certificate
+    #[arg(value_name = "NAME", value_parser = holder_name)]
+    name: String,
+}
+
+#[derive(Debug, Args)]
+#[command(after_help = "Example:\n  consigner init admin --dir cluster admin-2")]
+pub(super) struct AdminArgs {
+    /// Directory that `consigner init` wrote
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// Name of the administrator, the common name of the certificate
     #[arg(value_name = "NAME", value_parser = holder_name)]
     name: String,
 }
@@ -52,11 +63,33 @@ pub(super) fn client(ClientArgs { dir, name }: &ClientArgs) -> CommandResult {
     plan.clients.push(name.clone());
     let holders = [Holder::client(name)];
     let mut batch = enrolled(&plan, dir, &holders)?;
-    for node in &plan.nodes {
-        amend(&texts::config_file(node), &texts::config(&old, node), &texts::config(&plan, node), &mut batch);
-    }
+    amend_access(&old, &plan, &mut batch);
     finish(&plan, dir, &holders, batch)?.admit_client(name);
     Ok(Exit::Done)
+}
+
+pub(super) fn admin(AdminArgs { dir, name }: &AdminArgs) -> CommandResult {
+    let (old, _lock) = Plan::open(dir)?;
+    let mut plan = old.clone();
+    plan.further_admins.push(name.clone());
+
+    let holders = [Holder::admin(&plan, name)];
+    let mut batch = enrolled(&plan, dir, &holders)?;
+    batch.create(&texts::profile_file(&plan, name), texts::profile(&plan, name), PUBLIC);
+    amend_access(&old, &plan, &mut batch);
+
+    finish(&plan, dir, &holders, batch)?.admit_admin(name);
+    Ok(Exit::Done)
+}
+
+/// Brings the files that name clients and administrators up to date.
+fn amend_access(old: &Plan, plan: &Plan, batch: &mut Batch) {
+    if plan.has_policy {
+        return amend(texts::POLICY_FILE, &texts::policy(old), &texts::policy(plan), batch);
+    }
+    for node in &plan.nodes {
+        amend(&texts::config_file(node), &texts::config(old, node), &texts::config(plan, node), batch);
+    }
 }
 
 pub(super) fn node(args: &NodeArgs) -> CommandResult {
@@ -76,7 +109,10 @@ pub(super) fn node(args: &NodeArgs) -> CommandResult {
     for other in plan.nodes.iter().filter(|other| outside.is_some() && other.id != node.id) {
         amend(&texts::config_file(other), &texts::config(&old, other), &texts::config(&plan, other), &mut batch);
     }
-    amend(texts::PROFILE_FILE, &texts::profile(&old), &texts::profile(&plan), &mut batch);
+    for admin in plan.admins() {
+        let file = texts::profile_file(&plan, admin);
+        amend(&file, &texts::profile(&old, admin), &texts::profile(&plan, admin), &mut batch);
+    }
     amend(texts::HAPROXY_FILE, &texts::haproxy(&old, dir), &texts::haproxy(&plan, dir), &mut batch);
     finish(&plan, dir, &holders, batch)?.join(&node, args.replaces, outside);
     Ok(Exit::Done)

@@ -4,7 +4,7 @@ use super::plan::{BALANCER_NAME, Node, Plan};
 use consigner_node::certs::{Subject, Usage};
 
 /// Each group has a CA of its own, so that no certificate opens another group's listener.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(super) enum Ca {
     Nodes,
     Clients,
@@ -28,6 +28,16 @@ impl Ca {
 
     pub fn key_file(self) -> String {
         format!("ca/{}.key", self.name())
+    }
+
+    /// Certificate and key of the CA that is about to replace this one.
+    pub fn next_files(self) -> [String; 2] {
+        ["pem", "key"].map(|ending| format!("ca/{}-next.{ending}", self.name()))
+    }
+
+    /// Certificate and key of the CA that this one has replaced, until it is dropped.
+    pub fn previous_files(self) -> [String; 2] {
+        ["pem", "key"].map(|ending| format!("ca/{}-previous.{ending}", self.name()))
     }
 }
 
@@ -56,10 +66,8 @@ impl Holder {
     pub fn all(plan: &Plan) -> Vec<Self> {
         let nodes = plan.nodes.iter().flat_map(|node| Self::of_node(plan, node));
         let clients = plan.clients.iter().map(|name| Self::client(name));
-        nodes
-            .chain(clients)
-            .chain([Self::caller("admin", "admin", &plan.admin, Ca::Admins), Self::balancer()])
-            .collect()
+        let admins = plan.admins().map(|name| Self::admin(plan, name));
+        nodes.chain(clients).chain(admins).chain([Self::balancer()]).collect()
     }
 
     /// The API and the peer listener have a key each, and only the second can call other nodes.
@@ -81,6 +89,11 @@ impl Holder {
 
     pub fn client(name: &str) -> Self {
         Self::caller(&format!("client-{name}"), &format!("clients/{name}"), name, Ca::Clients)
+    }
+
+    pub fn admin(plan: &Plan, name: &str) -> Self {
+        let stem = if name == plan.admin { "admin".to_owned() } else { format!("admin-{name}") };
+        Self::caller(&stem, &plan.admin_folder(name), name, Ca::Admins)
     }
 
     fn caller(stem: &str, folder: &str, name: &str, issuer: Ca) -> Self {
@@ -106,6 +119,16 @@ impl Holder {
             bundle: Some(Bundle::Pem { file: "haproxy/consigner/health.pem".to_owned() }),
             trusts: vec![(Ca::Nodes, "haproxy/consigner/ca.pem".to_owned())],
         }
+    }
+
+    /// Whether the operator means this certificate by that name. A node's name stands for both of its certificates.
+    pub fn is_called(&self, name: &str) -> bool {
+        self.subject.name == name || (self.issuer == Ca::Nodes && self.subject.name == format!("{name}-api"))
+    }
+
+    /// Its copy of that CA's certificate, if it trusts that CA.
+    pub fn copy_of(&self, ca: Ca) -> Option<&str> {
+        self.trusts.iter().find(|(trusted, _)| *trusted == ca).map(|(_, copy)| copy.as_str())
     }
 
     pub fn request_file(&self) -> String {

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! flags -> plan -> texts, certificates -> batch -> directory
-//!           ^-------------- plan.json ---------------'   for `renew`, `collect`, `client` and `node`
+//!           ^-------------- plan.json ---------------'   for `renew`, `collect`, `client`, `admin` and `node`
 //! ```
 
 mod batch;
@@ -13,6 +13,7 @@ mod holder;
 mod host;
 mod plan;
 mod renew;
+mod replace_ca;
 mod steps;
 mod texts;
 
@@ -39,12 +40,14 @@ It contacts no host, overwrites nothing, and prints the commands that start the 
 
 #[derive(Debug, Subcommand)]
 enum InitCommand {
-    /// Issue all certificates anew, with the same names, keys and CAs
+    /// Issue all certificates anew, or replace keys or a CA
     Renew(renew::RenewArgs),
     /// Put the certificates that your own CA has signed into the folders
     Collect(renew::CollectArgs),
     /// Write the folder of a further validator client
     Client(extend::ClientArgs),
+    /// Write the folder of a further administrator
+    Admin(extend::AdminArgs),
     /// Write the folder of a further node, or of one that replaces another
     Node(extend::NodeArgs),
 }
@@ -58,6 +61,7 @@ pub fn main(args: &InitArgs) -> CommandResult {
         Some(InitCommand::Renew(args)) => renew::renew(args),
         Some(InitCommand::Collect(args)) => renew::collect(args),
         Some(InitCommand::Client(args)) => extend::client(args),
+        Some(InitCommand::Admin(args)) => extend::admin(args),
         Some(InitCommand::Node(args)) => extend::node(args),
     }
 }

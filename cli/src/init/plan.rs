@@ -31,6 +31,12 @@ pub(super) struct Plan {
     pub nodes: Vec<Node>,
     pub clients: Vec<String>,
     pub admin: String,
+    /// Those that `init admin` has added.
+    #[serde(default)]
+    pub further_admins: Vec<String>,
+    /// Whether the cluster starts with a policy, which then alone admits clients.
+    #[serde(default)]
+    pub has_policy: bool,
     pub balancer: Host,
     /// The address from which the balancer sends PROXY headers.
     pub proxy_from: Option<IpAddr>,
@@ -102,7 +108,7 @@ impl Plan {
             return Err(format!("the balancer's {balancer} is a port of {}: give one of them another", node.name()));
         }
         let mut taken = vec![BALANCER_NAME];
-        for name in [&self.admin].into_iter().chain(&self.clients) {
+        for name in self.admins().chain(&self.clients) {
             if taken.iter().any(|other| other.eq_ignore_ascii_case(name)) {
                 return Err(format!(
                     "the name {name} is taken: clients, administrator and balancer each need their own"
@@ -119,6 +125,16 @@ impl Plan {
             taken.push(name);
         }
         Ok(())
+    }
+
+    /// The names of all administrators.
+    pub fn admins(&self) -> impl Iterator<Item = &String> {
+        [&self.admin].into_iter().chain(&self.further_admins)
+    }
+
+    /// The folder with an administrator's certificate and profile.
+    pub fn admin_folder(&self, name: &str) -> String {
+        if name == self.admin { "admin".to_owned() } else { format!("admins/{name}") }
     }
 
     /// The node that listens on this port.

@@ -1,9 +1,10 @@
-//! `consigner init renew` and `init collect`: new certificates for the keys that the directory holds.
+//! `consigner init renew` and `init collect`: new certificates for the folders of the directory.
 
 use super::batch::Batch;
-use super::certificates::{Issuers, place, read_certificates};
+use super::certificates::{Issuers, place, read_certificates, replace_key};
 use super::holder::{Ca, Holder};
 use super::plan::Plan;
+use super::replace_ca;
 use super::steps::Steps;
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
@@ -15,10 +16,13 @@ use consigner_node::certs::{Key, Usage};
 use std::path::PathBuf;
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example:
+#[command(after_help = "Examples:
   consigner init renew --dir cluster
+  consigner init renew --dir cluster --new-key node2,teku
+  consigner init renew --dir cluster --add-ca nodes
 
-The old certificates stay valid until they end. Running nodes load the new files without a restart.
+The old certificates stay valid until they end, also those of a replaced key. Running nodes load the new files without a
+restart. To replace a CA, run --add-ca, --switch-ca and --drop-ca in this order, and hand out the folders after each.
 Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (a key is missing).")]
 pub(super) struct RenewArgs {
     /// Directory that `consigner init` wrote
@@ -27,6 +31,18 @@ pub(super) struct RenewArgs {
     /// Days for which the certificates are valid [default: as at first]
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..=3650))]
     days: Option<u16>,
+    /// Also replace the keys of these nodes, clients and administrators, or of the balancer; comma-separated
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "ca_step")]
+    new_key: Vec<String>,
+    /// Trust a second CA for this group: a new one, or yours in ca/GROUP-next.pem and ca/GROUP-next.key
+    #[arg(long, value_name = "GROUP", group = "ca_step", conflicts_with = "days")]
+    add_ca: Option<Ca>,
+    /// Issue the group's certificates by the CA that was added
+    #[arg(long, value_name = "GROUP", group = "ca_step")]
+    switch_ca: Option<Ca>,
+    /// Stop trusting the group's old CA, and delete it
+    #[arg(long, value_name = "GROUP", group = "ca_step", conflicts_with = "days")]
+    drop_ca: Option<Ca>,
 }
 
 #[derive(Debug, Args)]
@@ -41,7 +57,8 @@ pub(super) struct CollectArgs {
     dir: PathBuf,
 }
 
-pub(super) fn renew(RenewArgs { dir, days }: &RenewArgs) -> CommandResult {
+pub(super) fn renew(args: &RenewArgs) -> CommandResult {
+    let dir = &args.dir;
     let (plan, _lock) = Plan::open(dir)?;
     let steps = Steps { plan: &plan, dir };
     let Some(first_days) = plan.days else {
@@ -51,16 +68,61 @@ pub(super) fn renew(RenewArgs { dir, days }: &RenewArgs) -> CommandResult {
             steps.collect_command()
         )));
     };
-    let holders = Holder::all(&plan);
-    let mut batch = Batch::new(dir);
-    let issuers = Issuers::open(&holders, days.unwrap_or(first_days), &batch)?;
-    let done = for_each(&holders, &mut batch, |holder, key, batch| issuers.issue(holder, key, batch));
+
+    if let Some(ca) = args.add_ca {
+        replace_ca::add(&plan, ca, dir)?;
+        steps.added_ca(ca);
+        return Ok(Exit::Done);
+    }
+    if let Some(ca) = args.drop_ca {
+        replace_ca::drop(&plan, ca, dir)?;
+        steps.dropped_ca(ca);
+        return Ok(Exit::Done);
+    }
+
+    let mut holders = Holder::all(&plan);
+    if let Some(ca) = args.switch_ca {
+        replace_ca::switch(&plan, ca, dir)?;
+        holders.retain(|holder| holder.issuer == ca);
+    }
+
+    let failures = reissue(&steps, &holders, args.days.unwrap_or(first_days), &args.new_key)?;
+    if let Some(ca) = args.switch_ca.filter(|_| failures == 0) {
+        steps.switched_ca(ca);
+    }
+    Ok(Exit::from_failures(failures, holders.len()))
+}
+
+/// Gives these holders new certificates, and new keys to those in `new_keys`. Returns how many got none.
+fn reissue(steps: &Steps<'_>, holders: &[Holder], days: u16, new_keys: &[String]) -> CommandResult<usize> {
+    if let Some(unknown) = new_keys.iter().find(|name| !holders.iter().any(|holder| holder.is_called(name))) {
+        let names: Vec<&str> = holders.iter().map(|holder| holder.subject.name.as_str()).collect();
+        return Err(usage(format!("--new-key {unknown}: there is no such certificate, only {}", names.join(", "))));
+    }
+
+    let mut batch = Batch::new(steps.dir);
+    let issuers = Issuers::open(holders, days, &batch)?;
+    issuers.warn_if_distrusted(holders, &batch);
+
+    let done = for_each(holders, |holder| {
+        if new_keys.iter().any(|name| holder.is_called(name)) {
+            return replace_key(holder, &issuers, &mut batch);
+        }
+        issuers.issue(holder, &Key::read(&batch.path(&holder.key_file))?, &mut batch)
+    });
     batch.write()?;
+
     if done > 0 {
         output::line(&format!("Renewed {done} of {} certificates, until {}.", holders.len(), issuers.until()));
-        steps.hand_out();
+        steps.hand_out(holders);
     }
-    Ok(Exit::from_failures(holders.len() - done, holders.len()))
+    if !new_keys.is_empty() {
+        output::complain(
+            "warning: the certificates of the old keys stay valid until they end. If a key has leaked, follow \
+             docs/runbooks/clients-and-administrators.md#a-key-has-leaked",
+        );
+    }
+    Ok(holders.len() - done)
 }
 
 pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
@@ -80,9 +142,10 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
         refuse_key(&batch, &ca.cert_file()).map_err(usage)?;
     }
     let is_renewal = holders.iter().all(|holder| batch.path(&holder.cert_file).exists());
-    let done = for_each(&holders, &mut batch, |holder, key, batch| {
-        check_signed(holder, key, batch)?;
-        place(holder, key, &read_certificates(batch, &holder.signed_file())?, batch)
+    let done = for_each(&holders, |holder| {
+        let key = Key::read(&batch.path(&holder.key_file))?;
+        check_signed(holder, &key, &batch)?;
+        place(holder, &key, &read_certificates(&batch, &holder.signed_file())?, &mut batch)
     });
     batch.write()?;
     output::line(&format!("Put {done} of {} certificates into their folders.", holders.len()));
@@ -91,16 +154,16 @@ pub(super) fn collect(CollectArgs { dir }: &CollectArgs) -> CommandResult {
         if !is_renewal {
             steps.start();
         }
-        steps.hand_out();
+        steps.hand_out(&holders);
     }
     Ok(Exit::from_failures(holders.len() - done, holders.len()))
 }
 
 /// Names each holder for which `certify` fails, and counts the others.
-fn for_each(holders: &[Holder], batch: &mut Batch, certify: impl Fn(&Holder, &Key, &mut Batch) -> Result<()>) -> usize {
+fn for_each(holders: &[Holder], mut certify: impl FnMut(&Holder) -> Result<()>) -> usize {
     let mut done = 0;
     for holder in holders {
-        match Key::read(&batch.path(&holder.key_file)).and_then(|key| certify(holder, &key, batch)) {
+        match certify(holder) {
             Ok(()) => done += 1,
             Err(why) => output::complain(&format!("{} gets no certificate: {why}", holder.title())),
         }

@@ -1,6 +1,6 @@
 //! Tells the operator what was written, and the commands that come next.
 
-use super::holder::Holder;
+use super::holder::{Ca, Holder};
 use super::plan::{Node, Plan, SEALING_KEY, Sealer};
 use super::texts::{HAPROXY_FILE, PROFILE_FILE, config_file, uses_ipv6, word};
 use crate::output;
@@ -36,6 +36,11 @@ impl Steps<'_> {
         }
         output::print_table(&["WRITTEN", "FOR"], rows);
         output::line("\nKeep the directory secret, and offline once the cluster runs.");
+        if plan.has_policy {
+            output::line(
+                "Validator clients may sign duties, but no exits or deposits (admin/policy.yaml, --no-policy).",
+            );
+        }
         output::line(&format!("Nodes take connections only from {} (--allow).", plan.allow.join(", ")));
         if !uses_ipv6(plan) && plan.nodes.iter().any(|node| node.host.own_address().is_none()) {
             output::line(
@@ -43,8 +48,7 @@ impl Steps<'_> {
             );
         }
         if let Some(until) = until {
-            let dir = word(&self.dir.to_string_lossy());
-            output::line(&format!("Certificates end at {until}; `consigner init renew --dir {dir}` renews them."));
+            output::line(&format!("Certificates end at {until}; `{}` renews them.", self.renew_command()));
         }
         if plan.nodes.iter().any(|node| node.runs_in_folder) {
             output::complain("warning: nodes that share a machine fail together, so this cluster is only a trial");
@@ -93,27 +97,84 @@ impl Steps<'_> {
         step(&format!("Validator clients call {url}, as this does:"), check);
     }
 
-    /// How new certificates reach a cluster that runs.
-    pub fn hand_out(&self) {
-        let copies = self.plan.nodes.iter().filter(|node| !node.runs_in_folder).map(|node| {
-            let certificates = format!("{}/*.pem", self.path(&format!("{}/tls", node.name())));
-            if node.host.is_loopback() {
-                return format!("sudo cp {certificates} /etc/consigner/tls/");
-            }
-            format!("scp {certificates} {}", word(&format!("root@{}:/etc/consigner/tls/", node.host.bracketed())))
-        });
-        step("Running nodes load the new certificates without a restart, once these are in their folder tls.", copies);
-        self.update_balancer("Reload HAProxy", "haproxy/consigner", "/etc/haproxy/", "reload");
-        step(&format!("Give each validator client its folder in {} again.", self.path("clients")), []);
-        step(&format!("Replace the copies of {}, in browsers too.", self.path("admin")), []);
+    /// How the new files of these holders reach a cluster that runs.
+    pub fn hand_out(&self, holders: &[Holder]) {
+        let is_affected = |group: Ca| holders.iter().any(|holder| holder.issuer == group);
+
+        if is_affected(Ca::Nodes) {
+            let copies = self.plan.nodes.iter().filter(|node| !node.runs_in_folder).map(|node| self.copy_tls(node));
+            step("Running nodes load the new files without a restart, once these are in their folder tls.", copies);
+        }
+        if is_affected(Ca::Clients) {
+            self.update_balancer("Reload HAProxy", "haproxy/consigner", "/etc/haproxy/", "reload");
+            step(&format!("Give each validator client its folder in {} again.", self.path("clients")), []);
+        }
+        if is_affected(Ca::Admins) {
+            let folders: Vec<String> =
+                self.plan.admins().map(|name| self.path(&self.plan.admin_folder(name))).collect();
+            step(&format!("Replace the copies of {}, in browsers too.", folders.join(", ")), []);
+        }
+    }
+
+    /// Overwrites the files in place, so that they keep the owner and mode that `install.sh` gave them.
+    fn copy_tls(&self, node: &Node) -> String {
+        let files = format!("{}/*", self.path(&format!("{}/tls", node.name())));
+        if node.host.is_loopback() {
+            return format!("sudo cp {files} /etc/consigner/tls/");
+        }
+        format!("scp {files} {}", word(&format!("root@{}:/etc/consigner/tls/", node.host.bracketed())))
+    }
+
+    pub fn added_ca(&self, ca: Ca) {
+        output::line(&format!("The folders now trust both the old and the new {}' CA.", ca.name()));
+        self.hand_out_trust(ca);
+        step(
+            "Go on only once all of these have the new files, or they will refuse the new certificates:",
+            [format!("{} --switch-ca {}", self.renew_command(), ca.name())],
+        );
+    }
+
+    pub fn switched_ca(&self, ca: Ca) {
+        step(
+            "Go on only once all of these use the new certificates, or they will be shut out:",
+            [format!("{} --drop-ca {}", self.renew_command(), ca.name())],
+        );
+    }
+
+    pub fn dropped_ca(&self, ca: Ca) {
+        output::line(&format!("The folders now trust only the new {}' CA.", ca.name()));
+        self.hand_out_trust(ca);
+    }
+
+    fn hand_out_trust(&self, ca: Ca) {
+        let mut holders = Holder::all(self.plan);
+        holders.retain(|holder| holder.copy_of(ca).is_some());
+        self.hand_out(&holders);
+    }
+
+    fn renew_command(&self) -> String {
+        format!("consigner init renew --dir {}", word(&self.dir.to_string_lossy()))
     }
 
     pub fn admit_client(&self, name: &str) {
-        output::line(&format!("Wrote {}.", self.path(&format!("clients/{name}"))));
+        self.admit(name, &format!("clients/{name}"), "validator", "api.clients");
+    }
+
+    pub fn admit_admin(&self, name: &str) {
+        self.admit(name, &self.plan.admin_folder(name), "operator", "api.admins");
+    }
+
+    fn admit(&self, name: &str, folder: &str, role: &str, setting: &str) {
+        output::line(&format!("Wrote {}.", self.path(folder)));
+
+        if self.plan.has_policy {
+            let command = format!("consigner policy apply {} --grant {name}={role}", self.profile());
+            return step("If the cluster is formed already, give it this role or another one:", [command]);
+        }
         step(
             &format!(
-                "Add {name} to api.clients in each running node's consigner.yaml, and restart them one by one.\n\
-                 If a policy is applied, give the client a role there, too."
+                "Add {name} to {setting} in each running node's consigner.yaml, and restart them one by one.\n\
+                 If a policy is applied, give it a role there: consigner policy apply --grant {name}=ROLE"
             ),
             [],
         );

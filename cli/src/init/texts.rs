@@ -1,4 +1,4 @@
-//! The text files that follow from a plan: each node's folder, the balancer's file, the administrator's profile.
+//! The text files that follow from a plan: each node's folder, the balancer's file, profiles and the first policy.
 
 use super::batch::Batch;
 use super::holder::api_name;
@@ -9,6 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
 pub(super) const PROFILE_FILE: &str = "admin/profile.yaml";
+pub(super) const POLICY_FILE: &str = "admin/policy.yaml";
 pub(super) const HAPROXY_FILE: &str = "haproxy/haproxy.cfg";
 
 /// The example is the only source of the balancer's timeouts and checks.
@@ -56,6 +57,12 @@ pub(super) fn config(plan: &Plan, node: &Node) -> String {
     } else {
         "/var/lib/consigner  # on a local disk; never copy or restore it"
     };
+    let (clients, admins) = if plan.has_policy {
+        ("[\"@policy\"]  # the cluster's policy says who may sign".to_owned(), vec![&plan.admin])
+    } else {
+        (format!("{}  # the common names that may sign", list(&plan.clients)), plan.admins().collect())
+    };
+
     format!(
         "# Node {id} of a Consigner cluster. Relative paths start at this file. All settings: consigner run --help
 node:
@@ -69,8 +76,8 @@ api:  # for validator clients and administrators
   advertise-url: {url}
   host-allowlist: {hosts}  # the names by which they call
   ip-allowlist: {allow}{balancers}
-  clients: {clients}  # the common names that may sign
-  admins: [{admin}]  # may do everything, until a policy is applied
+  clients: {clients}
+  admins: {admins}  # may do everything, until a policy is applied
   follower-requests: forward  # a redirect would bypass the balancer
   tls: {{cert: tls/{name}-api.pem, key: tls/{name}-api.key, client-ca: tls/clients-ca.pem, admin-ca: tls/admins-ca.pem}}
 peer:  # for the other nodes
@@ -93,8 +100,7 @@ keys:
         hosts = list(&plan.api_hosts(node)),
         allow = list(&plan.allow),
         balancers = optional("  balancers", plan.proxy_from.map(|address| list(&[address]))),
-        clients = list(&plan.clients),
-        admin = quoted(&plan.admin),
+        admins = list(&admins),
         peer_listen = quoted(listen(1)),
         peer_addr = quoted(host.peer_addr()),
         metrics = metrics(plan, node, listen(2)),
@@ -142,18 +148,36 @@ fn sealer(sealer: &Sealer) -> String {
     }
 }
 
-pub(super) fn profile(plan: &Plan) -> String {
+pub(super) fn profile_file(plan: &Plan, admin: &str) -> String {
+    format!("{}/profile.yaml", plan.admin_folder(admin))
+}
+
+pub(super) fn profile(plan: &Plan, admin: &str) -> String {
     let endpoints: Vec<String> = plan.nodes.iter().map(|node| node.host.url()).collect();
     let members = plan.nodes.iter().map(|node| {
         let member = format!("{},{},{},{}", node.id, node.name(), node.host.peer_addr(), node.host.url());
         format!("  - {}\n", quoted(member))
     });
+    let has_policy = plan.has_policy && admin == plan.admin;
+    let policy = if has_policy { "policy: policy.yaml  # for `consigner cluster init`\n" } else { "" };
+
     format!(
         "# For --profile or CONSIGNER_PROFILE. Copied to ~/.config/consigner, this folder is the default.\n\
-         endpoint: {}\nca: ca.pem\ncert: cert.pem\nkey: key.pem\nmembers:  # for `consigner cluster init`\n{}",
+         endpoint: {}\nca: ca.pem\ncert: cert.pem\nkey: key.pem\n{policy}members:  # for `consigner cluster init`\n{}",
         list(&endpoints),
         String::from_iter(members)
     )
+}
+
+/// Gives validator clients their duties, and nobody the messages that cannot be undone.
+pub(super) fn policy(plan: &Plan) -> String {
+    let clients = plan.clients.iter().map(|name| (name, "validator"));
+    let admins = plan.admins().map(|name| (name, "operator"));
+    let entries = clients.chain(admins).map(|(name, role)| {
+        format!("  - {{name: {0}, certificate: {{common-name: {0}}}, roles: [{role}]}}\n", quoted(name))
+    });
+
+    format!("{}{}", include_str!("policy.yaml"), String::from_iter(entries))
 }
 
 /// The example with this cluster's addresses.

@@ -113,7 +113,7 @@ fn bad_input_is_named_and_leaves_nothing() {
 #[ignore = "needs bash"]
 fn no_key_is_ever_overwritten() {
     let site = Site::new();
-    site.ends(0, &format!("{INIT} --host a"));
+    site.ends(0, &format!("{INIT} --host a --no-policy"));
     site.shell("mkdir cluster/node2; echo mine > cluster/node2/sealing.key");
     let before = site.files("cluster");
     assert_says(&site.ends(2, &format!("{INIT} --host a")), &["nothing is overwritten"]);

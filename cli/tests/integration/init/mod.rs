@@ -1,6 +1,10 @@
 //! `consigner init` and `cluster init`: the files, clusters that run on them, and the manual's first cluster.
 
+mod access;
+mod credentials;
 mod files;
 mod first_cluster;
+mod machines;
+mod runbooks;
 mod running;
 mod site;

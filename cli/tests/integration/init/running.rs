@@ -2,6 +2,7 @@
 
 use super::site::{PROFILE, Site, assert_says, ended};
 use crate::common::START;
+use consigner_keys::LocalSealer;
 use consigner_testkit::need;
 use consigner_testkit::process::Process;
 use consigner_testkit::process::command;
@@ -60,6 +61,7 @@ async fn a_cluster_is_formed_once_and_a_lost_node_is_replaced() {
     site.start("node4");
     wait_for(&site, &hosts[0]);
     site.ends(0, printed("cluster replace").unwrap());
+    site.ends(0, &format!("policy apply {PROFILE} --grant teku=validator"));
     site.assert_signs("teku", &hosts[0]).await;
     assert_says(&site.ends(0, &format!("{form} --json")).replace([' ', '\n'], ""), &["\"members\":[2,3,4]"]);
 }
@@ -163,8 +165,31 @@ async fn the_operators_own_ca_signs_the_requests() {
     site.assert_signs("validator", &site.host(1)).await;
 }
 
+#[test]
+#[ignore = "needs bash"]
+fn a_backup_names_its_master_key_and_is_tried_with_it() {
+    let site = formed_alone("", |_| ());
+    site.write("pass", "a passphrase for the test");
+    site.write("other.key", &"0123456789abcdef".repeat(4));
+    let fingerprint = LocalSealer::from_key_file(&site.path("cluster/sealing.key")).unwrap().fingerprint();
+
+    let made = site.ends(0, "cluster backup --to backup --passphrase-file pass");
+    assert_says(&made, &[&format!("{fingerprint} (local), not tried")]);
+
+    let verify = "cluster backup verify backup --passphrase-file pass";
+    let opened = site.ends(0, &format!("{verify} --key-file cluster/sealing.key"));
+    assert_says(&opened, &[&format!("{fingerprint} (local), opens them")]);
+
+    let report = site.ends(0, &format!("{verify} --config cluster/node1/consigner.yaml --json"));
+    assert_says(&report.replace([' ', '\n'], ""), &["\"keys_opened\":true", &format!("\"name\":\"{fingerprint}\"")]);
+
+    let refused = site.ends(1, &format!("{verify} --key-file other.key"));
+    assert_says(&refused, &["do not open with this master key", &fingerprint]);
+    assert!(!refused.contains("is good"), "{refused}");
+}
+
 /// A running cluster of one node with one key. `prepare` comes between `init` and the start.
-fn formed_alone(flags: &str, prepare: impl FnOnce(&Site)) -> Site {
+pub fn formed_alone(flags: &str, prepare: impl FnOnce(&Site)) -> Site {
     let mut site = Site::new();
     site.ends(0, &format!("init --to cluster --network mainnet --host {} {flags}", site.host(1)));
     site.shell("sed -i 's|/var/lib/consigner|../../data|' cluster/node1/consigner.yaml");

@@ -1,0 +1,135 @@
+//! Replaces a CA in three steps, so that at every moment each side trusts the certificate that the other shows.
+//!
+//! ```text
+//!          signs   trusted     files in ca/
+//! add      old     old, new    NAME, NAME-next
+//! switch   new     old, new    NAME, NAME-previous
+//! drop     new     new         NAME
+//! ```
+//!
+//! The files are the only state, and each step can be repeated.
+
+use super::batch::Batch;
+use super::certificates::{ca_name, create_authority, first_to_distrust, random_hex, trusted_certificates};
+use super::holder::{Ca, Holder};
+use super::plan::Plan;
+use crate::exit::{CommandError, CommandResult, usage};
+use consigner_base::error::{Context as _, Result, one_line};
+use consigner_base::time;
+use consigner_net::tls::{Side, verify_chain};
+use consigner_node::certs::{Authority, Usage};
+use consigner_node::files::PUBLIC;
+use std::io::ErrorKind;
+use std::path::Path;
+
+/// Makes the next CA, unless the operator has supplied one, and has the folders trust it too.
+pub(super) fn add(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
+    if exists(dir, &ca.previous_files()) {
+        return Err(unfinished(ca));
+    }
+
+    if !exists(dir, &ca.next_files()) {
+        // With a name of its own, no TLS library takes it for the CA that it replaces.
+        let name = format!("{} {}", ca_name(plan, ca), *random_hex::<2>()?);
+        let mut batch = Batch::new(dir);
+        create_authority(&name, &ca.next_files(), &mut batch)?;
+        batch.write()?;
+    }
+
+    open_next(ca, dir)?;
+    Ok(write_trust(plan, ca, dir)?)
+}
+
+/// Makes the next CA the one that signs. The caller then renews the group's certificates.
+pub(super) fn switch(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
+    let name = ca.name();
+
+    if !exists(dir, &ca.previous_files()) {
+        let add_first = || usage(format!("the folders trust no other {name}' CA yet: run --add-ca {name} first"));
+        if !exists(dir, &ca.next_files()) {
+            return Err(add_first());
+        }
+        if first_to_distrust(&Holder::all(plan), ca, &open_next(ca, dir)?, &Batch::new(dir)).is_some() {
+            return Err(add_first());
+        }
+    }
+
+    let current_files = [ca.cert_file(), ca.key_file()];
+    for ((next, current), previous) in ca.next_files().into_iter().zip(current_files).zip(ca.previous_files()) {
+        let [next, current, previous] = [next, current, previous].map(|file| dir.join(file));
+        if !next.exists() {
+            continue;
+        }
+
+        // The old key may be lost, which is one reason to replace a CA.
+        if current.exists() {
+            if previous.exists() {
+                return Err(unfinished(ca));
+            }
+            rename(&current, &previous)?;
+        }
+        rename(&next, &current)?;
+    }
+    Ok(())
+}
+
+/// Deletes the previous CA, and has the folders trust only the current one.
+pub(super) fn drop(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
+    let name = ca.name();
+    if exists(dir, &ca.next_files()) && !exists(dir, &ca.previous_files()) {
+        return Err(usage(format!("the old {name}' CA still signs: run --switch-ca {name} first")));
+    }
+
+    let ca_file = dir.join(ca.cert_file());
+    for holder in Holder::all(plan).iter().filter(|holder| holder.issuer == ca) {
+        let cert_file = dir.join(&holder.cert_file);
+        let side = if holder.subject.usage == Usage::Client { Side::Client } else { Side::Server };
+        if cert_file.exists()
+            && let Err(error) = verify_chain(&cert_file, &ca_file, side)
+        {
+            let (title, error) = (holder.title(), one_line(&error));
+            return Err(usage(format!("{title} would be shut out: {error}. Run --switch-ca {name} again")));
+        }
+    }
+
+    for file in ca.previous_files().map(|file| dir.join(file)) {
+        match std::fs::remove_file(&file) {
+            Err(error) if error.kind() == ErrorKind::NotFound => {}
+            removed => removed.with_context(|| format!("{} cannot be removed", file.display()))?,
+        }
+    }
+    Ok(write_trust(plan, ca, dir)?)
+}
+
+fn open_next(ca: Ca, dir: &Path) -> CommandResult<Authority> {
+    let [cert_file, key_file] = ca.next_files().map(|file| dir.join(file));
+    let cure = format!("Correct {} and {}, or delete both to have a CA made", cert_file.display(), key_file.display());
+
+    let authority = Authority::open(&cert_file, &key_file).map_err(|error| usage(format!("{error}. {cure}")))?;
+    if authority.until() <= time::now_secs() {
+        return Err(usage(format!("the new CA ended at {}. {cure}", time::format_secs(authority.until()))));
+    }
+    Ok(authority)
+}
+
+fn write_trust(plan: &Plan, ca: Ca, dir: &Path) -> Result<()> {
+    let mut batch = Batch::new(dir);
+    let certificates = trusted_certificates(ca, &batch)?;
+
+    for copy in Holder::all(plan).iter().filter_map(|holder| holder.copy_of(ca)) {
+        batch.replace(copy, &certificates, PUBLIC);
+    }
+    batch.write()
+}
+
+fn unfinished(ca: Ca) -> CommandError {
+    usage(format!("the {0}' CA is still being replaced: finish that with --drop-ca {0} first", ca.name()))
+}
+
+fn exists(dir: &Path, files: &[String]) -> bool {
+    files.iter().any(|file| dir.join(file).exists())
+}
+
+fn rename(from: &Path, to: &Path) -> Result<()> {
+    std::fs::rename(from, to).with_context(|| format!("{} cannot be renamed to {}", from.display(), to.display()))
+}

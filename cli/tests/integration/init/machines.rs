@@ -1,0 +1,79 @@
+//! Four machines made of namespaces, on which the manual's commands run as they stand.
+
+use super::site::{Site, VARIABLES, ended};
+use crate::common::binary;
+use consigner_devnet::signing::{Chain, Duty};
+use consigner_rules::Network;
+use consigner_testkit::need;
+use std::path::Path;
+
+const NAMESPACES: [&str; 6] = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
+
+pub const INSTALL: &str = include_str!("../../../../docs/INSTALL.md");
+
+/// The shell block that follows the comment `<!-- MARK -->`.
+pub fn block<'a>(page: &'a str, mark: &str) -> &'a str {
+    let (_, rest) = page.split_once(&format!("<!-- {mark} -->\n```sh\n")).expect(mark);
+    rest.split_once("```").unwrap().0
+}
+
+/// The commands from nothing to a signature.
+pub fn first_signature() -> String {
+    ["install: nodes", "install: cluster", "install: sign"].map(|mark| block(INSTALL, mark)).concat()
+}
+
+/// The last of those commands.
+pub fn curl_for_a_signature() -> &'static str {
+    let commands = block(INSTALL, "install: sign");
+    commands[commands.find("curl").unwrap()..].trim_end()
+}
+
+/// A working directory with what the manual expects there: the package, and one keystore.
+pub struct Machines {
+    pub site: Site,
+    pub public_key: String,
+}
+
+impl Machines {
+    pub fn new() -> Self {
+        for program in ["haproxy", "curl", "ip", "unshare", "nsenter", "setpriv"] {
+            need::program(program);
+        }
+        if !need::command("unshare").args(NAMESPACES).arg("true").output().unwrap().status.success() {
+            need::missing("namespaces", "run the full suite as root");
+        }
+
+        let site = Site::new();
+        site.write("consigner_0.1.0_amd64.deb", "");
+        site.write("password.txt", "a password for the test");
+        let files = "--out validator_keys --password-file password.txt --mnemonic-out mnemonic";
+        site.ends(0, &format!("keys generate --count 1 --kdf pbkdf2 --network hoodi {files}"));
+
+        let keystore: serde_json::Value =
+            serde_json::from_str(&site.shell("cat validator_keys/keystore*.json")).unwrap();
+        Self { public_key: format!("0x{}", keystore["pubkey"].as_str().unwrap()), site }
+    }
+
+    /// Runs a script on the validator client's machine, and returns its output. All machines end with it.
+    pub fn run(&self, script: &str) -> String {
+        self.site.write("script", script);
+
+        let source = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let mut machines = need::command("timeout");
+        machines.args(["-s", "KILL", "300", "unshare"]).args(NAMESPACES);
+        machines.arg(source.join("tests/integration/init/machines.sh"));
+        machines.arg(binary()).arg(source.join("../deploy/systemd/consigner.service"));
+        ended(0, machines.current_dir(self.site.path("")).envs(VARIABLES).env("PUBKEY", &self.public_key))
+    }
+
+    /// Checks that a file holds the key's signature for this request.
+    pub fn assert_signed(&self, request: &str, answer_file: &str) {
+        let network = Network::by_name("hoodi").unwrap();
+        let chain = Chain::new(network.clone(), network.genesis_validators_root().unwrap());
+        let duty = Duty { public_key: self.public_key.parse().unwrap(), body: request.to_owned().into() };
+
+        let answer: serde_json::Value = serde_json::from_str(&self.site.read(answer_file)).unwrap();
+        let signature = answer["signature"].as_str().unwrap_or_else(|| panic!("{answer}")).parse().unwrap();
+        assert!(chain.verify(&duty, &signature).unwrap());
+    }
+}
