@@ -26,6 +26,9 @@ bootstrap:
   # as "2027-01-31T18:00:00Z", after which the Job is left out. Without it, a render that changes the Job is refused by
   # Kubernetes, because a second Job could form an empty cluster on lost volumes.
   until: ""
+  # Starts a new cluster with a policy that gives `clients` their duties, but no exits or deposits. With false, or with
+  # clients: ["*"], there is none, and they may sign everything. A cluster that holds keys is never changed.
+  policy: true
 
 # Flags of `consigner cluster restore`, which then fills the empty volume before the node starts. Use a new release with
 # a new clusterId, one replica and no bootstrap, and mount the sources with extraVolumes. Remove this after
@@ -56,6 +59,7 @@ sealer:
     caSecret: ""
 
 # Common names of the certificates that may sign, and of those that may administrate. The Job is the first administrator.
+# Under a policy, a name that you add later also needs `consigner policy apply --grant NAME=validator`, or `=operator`.
 clients: [validator]
 admins: [admin]
 

@@ -117,6 +117,15 @@ class Bootstrap(unittest.TestCase):
         self.assertNotIn("helm.sh/hook", job["metadata"]["annotations"])
         self.assertNotIn("ttlSecondsAfterFinished", job["spec"])
 
+    def test_the_job_applies_a_policy_unless_that_is_unwanted_or_impossible(self):
+        def has_policy(values):
+            [container] = Rendered(values).spec("Job")["template"]["spec"]["containers"]
+            return any(word.startswith("--policy") for word in container["args"])
+
+        self.assertTrue(has_policy({}))
+        self.assertFalse(has_policy({"bootstrap": {"policy": False}}))
+        self.assertFalse(has_policy({"clients": ["*"], "tls": OWN_SECRETS}))
+
     def test_an_upgrade_forms_nothing(self):
         self.assertEqual(Rendered(self.NEXT, "--is-upgrade").all("Job"), {})
 

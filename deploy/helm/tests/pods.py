@@ -96,16 +96,19 @@ class Pods(unittest.TestCase):
         answer = connection.getresponse()
         return answer.status, answer.read().decode()
 
-    def vote(self, head):
-        """The status of an attestation, for an epoch beyond a new key's floor."""
+    def sign(self, kind, **message):
+        """The status of a sign request."""
         key = wait_for("the key", lambda: re.search(r"0x\w{96}", self.ask("/api/v1/eth2/publicKeys")[1]))[0]
         fork = {"previous_version": "0x60000910", "current_version": "0x70000910", "epoch": "50688"}
+        body = {"type": kind, "fork_info": {"fork": fork, "genesis_validators_root": HOODI}} | message
+        return wait_for("a quorum", lambda: (status := self.ask(f"/api/v1/eth2/sign/{key}", body)[0]) != 503 and status)
+
+    def vote(self, head):
+        """The status of an attestation, for an epoch beyond a new key's floor."""
         root = "0x" + head * 64
         attestation = {"slot": "320000000", "index": "0", "beacon_block_root": root}
         attestation |= {"source": {"epoch": "9999999", "root": root}, "target": {"epoch": "10000000", "root": root}}
-        body = {"type": "ATTESTATION", "fork_info": {"fork": fork, "genesis_validators_root": HOODI}}
-        body["attestation"] = attestation
-        return wait_for("a quorum", lambda: (status := self.ask(f"/api/v1/eth2/sign/{key}", body)[0]) != 503 and status)
+        return self.sign("ATTESTATION", attestation=attestation)
 
     def test_every_configuration_passes_config_check(self):
         own = OWN_SECRETS["secrets"]
@@ -153,6 +156,7 @@ class Pods(unittest.TestCase):
         self.administrate("keys", "generate", "--import", *keys, *secrets)
         self.assertEqual(self.vote("1"), 200)
         self.assertEqual(self.ask("/admin/v1/cluster/status")[0], 403)
+        self.assertEqual(self.sign("VOLUNTARY_EXIT", voluntary_exit={"epoch": "60000", "validator_index": "1"}), 403)
 
         pods[2].kill()
         shutil.rmtree(pods[2].root)

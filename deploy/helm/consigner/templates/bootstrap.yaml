@@ -5,6 +5,7 @@ replaced. It is no hook, because `helm install --wait` runs hooks only once the 
 
 {{- define "consigner.bootstrap" -}}
 {{- $secrets := include "consigner.secrets" . | fromYaml -}}
+{{- $policy := include "consigner.policy" . -}}
 backoffLimit: 3
 template:
   metadata:
@@ -27,6 +28,9 @@ template:
           - --ca=/etc/consigner/tls/ca.crt
           - --cert=/etc/consigner/tls/tls.crt
           - --key=/etc/consigner/tls/tls.key
+          {{- if $policy }}
+          - --policy=/etc/consigner/config/policy
+          {{- end }}
           {{- range until (int .Values.replicas) }}
           {{- with include "consigner.member" (list $ .) | fromYaml }}
           - --member={{ .id }},{{ .pod }},{{ .host }}:9001,https://{{ .host }}:9000
@@ -37,7 +41,10 @@ template:
           limits: {cpu: 500m, memory: 128Mi}
         volumeMounts:
           - {name: tls, mountPath: /etc/consigner/tls, readOnly: true}
+          - {name: config, mountPath: /etc/consigner/config, readOnly: true}
     volumes:
+      - name: config
+        configMap: {name: {{ include "consigner.name" . }}}
       - name: tls
         projected:
           defaultMode: 288

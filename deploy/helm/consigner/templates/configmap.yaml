@@ -11,3 +11,6 @@ data:
   {{- with .Values.networkFile }}
   network: {{ toJson . }}
   {{- end }}
+  {{- with include "consigner.policy" . }}
+  policy: {{ toJson . }}
+  {{- end }}
