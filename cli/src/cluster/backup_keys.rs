@@ -1,12 +1,12 @@
 //! The master keys that a backup needs, and whether those at hand open it.
 
 use crate::exit::{CommandResult, usage};
-use crate::run::load;
 use clap::Args;
 use consigner_base::error::{Context as _, one_line};
 use consigner_keys::backup::{ClusterSealers, check_keys};
 use consigner_keys::sealing::master_key_of;
 use consigner_keys::{LocalSealer, Sealers};
+use consigner_node::config;
 use consigner_node::serve::sealers;
 use consigner_rules::State;
 use consigner_rules::primitives::ClusterId;
@@ -63,7 +63,8 @@ impl MasterKeyArgs {
 
         let Some(file) = &self.config else { return Ok(None) };
         crate::keys::harden();
-        let config = load(file)?.config;
+        // Only the sealers' files are needed, so this also works on a machine that is no node.
+        let config = config::load(file, config::environment(), &[]).map_err(usage)?.config;
         let sealers = sealers::build(&config.keys.sealer, cluster, None).await;
         Ok(Some(sealers.map_err(|error| usage(format!("{}: {}", file.display(), one_line(&error))))?))
     }

@@ -3,7 +3,7 @@
 use crate::access::AccessArgs;
 use crate::exit::{CommandResult, Exit};
 use crate::output::{self, cell};
-use crate::overview;
+use crate::{durations, overview};
 use clap::Args;
 use consigner_api::client::admin::{self, Endpoint};
 use consigner_api::client::{CallError, ClusterClient};
@@ -13,7 +13,7 @@ use consigner_base::time;
 use consigner_raft::{Description, NodeStatus, Sealing};
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -23,6 +23,9 @@ pub(super) struct StatusArgs {
     /// Add the facts of the status page, and refresh every second until ctrl-c; with --json one line each time
     #[arg(long)]
     watch: bool,
+    /// First wait up to this long (90s, 10m) until every member is ready, as between the restarts of two nodes
+    #[arg(long, value_name = "DURATION", value_parser = durations::seconds, conflicts_with = "watch")]
+    wait: Option<Duration>,
 }
 
 const EXAMPLES: &str = "Examples:
@@ -38,7 +41,7 @@ LEASE is raft.lease. Why a node is not ready, and warnings about links and disks
 Exit codes: 0 every member is ready (or --watch was ended), 1 no answer, 2 usage, 3 some member is not ready, a floor
 needs `cluster resume`, or the endpoints belong to different clusters.";
 
-/// The refresh interval of `--watch`.
+/// The interval of `--watch` and `--wait`.
 const WATCH_EVERY: Duration = Duration::from_secs(1);
 
 /// The pause after a refusal, of which the node's audit log records each.
@@ -66,18 +69,35 @@ pub(super) async fn main(args: &StatusArgs) -> CommandResult {
         return watch(args, &client).await;
     }
 
-    let status = if args.access.json { fetch(&client).await? } else { fetch_overview(&client).await? };
+    let status = until_healthy(&client, args.access.json, args.wait.unwrap_or_default()).await?;
     if !args.access.printed_json(&status) {
         if let Some(facts) = &status.overview {
             output::line(&format!("{}\n", overview::verdict(facts)));
         }
         output::line(&rendered(&status, time::now_secs().cast_signed()));
     }
+    Ok(if is_healthy(&status) { Exit::Done } else { Exit::Partly })
+}
+
+fn is_healthy(status: &Status) -> bool {
     let is_ready = |status: &NodeStatus| {
         status.ready && status.description.not_ready.is_none() && status.description.floor_alert().is_none()
     };
     let all_ready = status.cluster.nodes.iter().all(|node| node.status.as_ref().is_some_and(is_ready));
-    Ok(if all_ready && admin::are_one_cluster(&status.endpoints) { Exit::Done } else { Exit::Partly })
+    all_ready && admin::are_one_cluster(&status.endpoints)
+}
+
+/// Asks until the status is healthy, the time is over, or an error comes that waiting will not end.
+async fn until_healthy(client: &ClusterClient, json: bool, wait: Duration) -> Result<Status, CallError> {
+    let deadline = Instant::now() + wait;
+    loop {
+        let fetched = if json { fetch(client).await } else { fetch_overview(client).await };
+        let is_final = fetched.as_ref().map_or_else(|error| !error.may_pass(), is_healthy);
+        if is_final || Instant::now() >= deadline {
+            return fetched;
+        }
+        tokio::time::sleep(WATCH_EVERY).await;
+    }
 }
 
 async fn fetch(client: &ClusterClient) -> Result<Status, CallError> {

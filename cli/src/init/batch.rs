@@ -29,6 +29,10 @@ impl Batch {
         Self { dir: dir.to_owned(), created: Vec::new(), replaced: Vec::new() }
     }
 
+    pub fn dir(&self) -> &Path {
+        &self.dir
+    }
+
     pub fn path(&self, file: &str) -> PathBuf {
         self.dir.join(file)
     }
@@ -85,6 +89,23 @@ impl Batch {
 pub(super) fn read(path: &Path) -> Result<Zeroizing<String>> {
     let text = consigner_base::text::read(path, FILE_BYTES_MAX);
     Ok(Zeroizing::new(text.with_context(|| format!("{} cannot be read", path.display()))?.to_string()))
+}
+
+/// Reads a small file of any kind.
+pub(super) fn read_bytes(path: &Path) -> Result<Zeroizing<Vec<u8>>> {
+    consigner_base::file::read(path, FILE_BYTES_MAX).with_context(|| format!("{} cannot be read", path.display()))
+}
+
+/// The names in a folder, in order.
+pub(super) fn list(folder: &Path) -> Result<Vec<String>> {
+    let unreadable = || format!("{} cannot be read", folder.display());
+
+    let mut names = Vec::new();
+    for entry in std::fs::read_dir(folder).with_context(unreadable)? {
+        names.push(entry.with_context(unreadable)?.file_name().to_string_lossy().into_owned());
+    }
+    names.sort();
+    Ok(names)
 }
 
 fn create(Entry { path, content, mode }: &Entry, made: &mut Vec<PathBuf>) -> io::Result<()> {

@@ -6,7 +6,7 @@ use super::holder::Holder;
 use super::host::Host;
 use super::plan::{NETWORK_FILE, Node, PLAN_FILE, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN, holder_name};
 use super::steps::Steps;
-use super::texts;
+use super::{derive, shared};
 use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
 use consigner_base::error::one_line;
@@ -15,6 +15,7 @@ use consigner_node::config::{NetworkConfig, values};
 use consigner_node::files::{PUBLIC, SECRET};
 use consigner_node::serve::network;
 use consigner_rules::{Network, Root};
+use std::collections::BTreeSet;
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -118,6 +119,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         clients: args.clients.clone(),
         admin: args.admin.clone(),
         further_admins: Vec::new(),
+        retired: BTreeSet::new(),
         has_policy: !args.no_policy,
         balancer: args.balancer.clone(),
         proxy_from: args.proxy_from,
@@ -125,6 +127,8 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         metrics_from: args.metrics_from.clone(),
         sealer: add_sealer(&args.sealer, &mut batch)?,
         days: (!args.requests).then_some(args.days),
+        shared_settings: String::new(),
+        last_removed_id: 0,
     };
     allowlist("--metrics-from", &plan.metrics_from)?;
     // A balancer on a node's machine steps aside, unless it was given a port.
@@ -137,14 +141,10 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
     let holders = Holder::all(&plan);
     enroll(&holders, issuers.as_ref(), &mut batch)?;
     for node in &plan.nodes {
-        texts::add_folder(&plan, node, &mut batch)?;
+        derive::add_common_files(&plan, node, &mut batch)?;
     }
-    batch.create(texts::PROFILE_FILE, texts::profile(&plan, &plan.admin), PUBLIC);
-    if plan.has_policy {
-        batch.create(texts::POLICY_FILE, texts::policy(&plan), PUBLIC);
-    }
-    batch.create(texts::HAPROXY_FILE, texts::haproxy(&plan, dir), PUBLIC);
-    batch.create(PLAN_FILE, serde_json::to_string_pretty(&plan)? + "\n", PUBLIC);
+    derive::refresh(None, &plan, &mut batch)?;
+    batch.create(shared::SETTINGS_FILE, include_str!("shared.yaml"), PUBLIC);
     if args.requests {
         batch.create(
             "ca/README",
@@ -164,15 +164,15 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-fn check_empty(dir: &Path) -> CommandResult<()> {
+pub(super) fn check_empty(dir: &Path) -> CommandResult<()> {
     let shown = dir.display();
     match std::fs::read_dir(dir).map(|mut entries| entries.next().is_none()) {
         Ok(true) => Ok(()),
         Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
         Err(error) => Err(usage(format!("--to {shown}: {error}; name a new directory"))),
         Ok(false) if dir.join(PLAN_FILE).exists() => Err(usage(format!(
-            "--to {shown} holds a cluster's keys already, and nothing is overwritten. `consigner init renew`, `init \
-             client` and `init node` work on it; another cluster needs another directory"
+            "--to {shown} holds a cluster's keys already, and nothing is overwritten. The subcommands of `consigner \
+             init` work on it; another cluster needs another directory"
         ))),
         Ok(false) => Err(usage(format!("--to {shown} is not empty, and nothing is overwritten: name a new directory"))),
     }

@@ -4,14 +4,12 @@ use super::batch::Batch;
 use super::certificates::{Issuers, enroll};
 use super::holder::Holder;
 use super::host::Host;
-use super::plan::{Node, PLAN_FILE, Plan, holder_name};
+use super::plan::{Node, Plan, holder_name};
 use super::steps::Steps;
-use super::texts;
+use super::{derive, shared};
 use crate::exit::{CommandResult, Exit, usage};
-use crate::output;
 use clap::Args;
 use consigner_net::IpAllowlist;
-use consigner_node::files::PUBLIC;
 use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
@@ -61,10 +59,10 @@ pub(super) fn client(ClientArgs { dir, name }: &ClientArgs) -> CommandResult {
     let (old, _lock) = Plan::open(dir)?;
     let mut plan = old.clone();
     plan.clients.push(name.clone());
+
     let holders = [Holder::client(name)];
-    let mut batch = enrolled(&plan, dir, &holders)?;
-    amend_access(&old, &plan, &mut batch);
-    finish(&plan, dir, &holders, batch)?.admit_client(name);
+    let batch = enrolled(&plan, dir, &holders)?;
+    finish(&old, &plan, dir, &holders, batch)?.admit_client(name);
     Ok(Exit::Done)
 }
 
@@ -74,47 +72,29 @@ pub(super) fn admin(AdminArgs { dir, name }: &AdminArgs) -> CommandResult {
     plan.further_admins.push(name.clone());
 
     let holders = [Holder::admin(&plan, name)];
-    let mut batch = enrolled(&plan, dir, &holders)?;
-    batch.create(&texts::profile_file(&plan, name), texts::profile(&plan, name), PUBLIC);
-    amend_access(&old, &plan, &mut batch);
-
-    finish(&plan, dir, &holders, batch)?.admit_admin(name);
+    let batch = enrolled(&plan, dir, &holders)?;
+    finish(&old, &plan, dir, &holders, batch)?.admit_admin(name);
     Ok(Exit::Done)
-}
-
-/// Brings the files that name clients and administrators up to date.
-fn amend_access(old: &Plan, plan: &Plan, batch: &mut Batch) {
-    if plan.has_policy {
-        return amend(texts::POLICY_FILE, &texts::policy(old), &texts::policy(plan), batch);
-    }
-    for node in &plan.nodes {
-        amend(&texts::config_file(node), &texts::config(old, node), &texts::config(plan, node), batch);
-    }
 }
 
 pub(super) fn node(args: &NodeArgs) -> CommandResult {
     let dir = &args.dir;
     let (old, _lock) = Plan::open(dir)?;
     let node = new_node(args, &old)?;
+
     let mut plan = old.clone();
     plan.nodes.retain(|node| Some(node.id) != args.replaces);
     plan.nodes.push(node.clone());
     let allowlist = IpAllowlist::parse(&plan.allow)?;
     let outside = node.host.address().or(node.host.listen).filter(|address| !allowlist.allows(*address));
     plan.allow.extend(outside.map(|address| address.to_string()));
+    shared::read_settings(&mut plan, dir)?;
 
     let holders = Holder::of_node(&plan, &node);
     let mut batch = enrolled(&plan, dir, &holders)?;
-    texts::add_folder(&plan, &node, &mut batch)?;
-    for other in plan.nodes.iter().filter(|other| outside.is_some() && other.id != node.id) {
-        amend(&texts::config_file(other), &texts::config(&old, other), &texts::config(&plan, other), &mut batch);
-    }
-    for admin in plan.admins() {
-        let file = texts::profile_file(&plan, admin);
-        amend(&file, &texts::profile(&old, admin), &texts::profile(&plan, admin), &mut batch);
-    }
-    amend(texts::HAPROXY_FILE, &texts::haproxy(&old, dir), &texts::haproxy(&plan, dir), &mut batch);
-    finish(&plan, dir, &holders, batch)?.join(&node, args.replaces, outside);
+    derive::add_common_files(&plan, &node, &mut batch)?;
+    derive::add_shared_files(&plan, dir, &mut batch)?;
+    finish(&old, &plan, dir, &holders, batch)?.join(&node, args.replaces, outside);
     Ok(Exit::Done)
 }
 
@@ -130,7 +110,7 @@ fn new_node(args: &NodeArgs, plan: &Plan) -> CommandResult<Node> {
             ids.len()
         )));
     }
-    let last = ids.last().copied().unwrap_or(0);
+    let last = plan.last_id();
     let id = args.id.unwrap_or(last.saturating_add(1));
     if id <= last {
         return Err(usage(format!("--id {id}: an id is used once, so give one above {last}")));
@@ -150,18 +130,14 @@ fn enrolled(plan: &Plan, dir: &Path, holders: &[Holder]) -> CommandResult<Batch>
     Ok(batch)
 }
 
-/// Brings a file up to date, unless the operator has edited it.
-fn amend(file: &str, old: &str, new: &str, batch: &mut Batch) {
-    if batch.read(file).is_ok_and(|text| *text == old) {
-        return batch.replace(file, new, PUBLIC);
-    }
-    let lines = new.lines().filter(|line| !old.lines().any(|known| known == *line));
-    output::complain(&format!("warning: {} was edited, so it is left as it is; it needs:", batch.path(file).display()));
-    lines.for_each(output::complain);
-}
-
-fn finish<'a>(plan: &'a Plan, dir: &'a Path, holders: &[Holder], mut batch: Batch) -> CommandResult<Steps<'a>> {
-    batch.replace(PLAN_FILE, serde_json::to_string_pretty(plan)? + "\n", PUBLIC);
+fn finish<'a>(
+    old: &Plan,
+    plan: &'a Plan,
+    dir: &'a Path,
+    holders: &[Holder],
+    mut batch: Batch,
+) -> CommandResult<Steps<'a>> {
+    derive::refresh(Some(old), plan, &mut batch)?;
     batch.write()?;
     let steps = Steps { plan, dir };
     if plan.days.is_none() {

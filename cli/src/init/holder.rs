@@ -65,8 +65,8 @@ pub(super) struct Holder {
 impl Holder {
     pub fn all(plan: &Plan) -> Vec<Self> {
         let nodes = plan.nodes.iter().flat_map(|node| Self::of_node(plan, node));
-        let clients = plan.clients.iter().map(|name| Self::client(name));
-        let admins = plan.admins().map(|name| Self::admin(plan, name));
+        let clients = plan.active_clients().map(|name| Self::client(name));
+        let admins = plan.active_admins().map(|name| Self::admin(plan, name));
         nodes.chain(clients).chain(admins).chain([Self::balancer()]).collect()
     }
 
@@ -129,6 +129,18 @@ impl Holder {
     /// Its copy of that CA's certificate, if it trusts that CA.
     pub fn copy_of(&self, ca: Ca) -> Option<&str> {
         self.trusts.iter().find(|(trusted, _)| *trusted == ca).map(|(_, copy)| copy.as_str())
+    }
+
+    /// All files that it has in its folder.
+    pub fn files(&self) -> Vec<String> {
+        let mut files = vec![self.cert_file.clone(), self.key_file.clone()];
+        match &self.bundle {
+            Some(Bundle::Pem { file }) => files.push(file.clone()),
+            Some(Bundle::Pkcs12 { file, password_file }) => files.extend([file.clone(), password_file.clone()]),
+            None => {}
+        }
+        files.extend(self.trusts.iter().map(|(_, copy)| copy.clone()));
+        files
     }
 
     pub fn request_file(&self) -> String {

@@ -2,20 +2,24 @@
 //!
 //! ```text
 //! flags -> plan -> texts, certificates -> batch -> directory
-//!           ^-------------- plan.json ---------------'   for `renew`, `collect`, `client`, `admin` and `node`
+//!           ^------- plan.json, shared.yaml ---------'   for the subcommands
 //! ```
 
 mod batch;
 mod certificates;
 mod create;
+mod derive;
 mod extend;
 mod holder;
 mod host;
 mod plan;
 mod renew;
 mod replace_ca;
+mod restore;
+mod shared;
 mod steps;
 mod texts;
+mod update;
 
 use crate::exit::CommandResult;
 use clap::{Args, Subcommand};
@@ -50,6 +54,10 @@ enum InitCommand {
     Admin(extend::AdminArgs),
     /// Write the folder of a further node, or of one that replaces another
     Node(extend::NodeArgs),
+    /// Derive the folders anew after a change of shared.yaml, or take out nodes, clients or administrators
+    Update(update::UpdateArgs),
+    /// Write the directory of a cluster that is restored from a backup of this one
+    Restore(restore::RestoreArgs),
 }
 
 /// Runs the command.
@@ -63,5 +71,7 @@ pub fn main(args: &InitArgs) -> CommandResult {
         Some(InitCommand::Client(args)) => extend::client(args),
         Some(InitCommand::Admin(args)) => extend::admin(args),
         Some(InitCommand::Node(args)) => extend::node(args),
+        Some(InitCommand::Update(args)) => update::main(args),
+        Some(InitCommand::Restore(args)) => restore::main(args),
     }
 }

@@ -4,6 +4,7 @@ use super::host::{Host, NODE_PORTS};
 use crate::exit::{CommandResult, failed, usage};
 use consigner_node::config::{FILE_BYTES_MAX, values};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::fs::File;
 use std::net::IpAddr;
 use std::path::Path;
@@ -34,6 +35,9 @@ pub(super) struct Plan {
     /// Those that `init admin` has added.
     #[serde(default)]
     pub further_admins: Vec<String>,
+    /// Clients and administrators that were shut out. Their certificates may still be valid, so the names stay taken.
+    #[serde(default)]
+    pub retired: BTreeSet<String>,
     /// Whether the cluster starts with a policy, which then alone admits clients.
     #[serde(default)]
     pub has_policy: bool,
@@ -47,6 +51,12 @@ pub(super) struct Plan {
     pub sealer: Sealer,
     /// How long certificates are valid; `None` if the operator's own CA signs them.
     pub days: Option<u16>,
+    /// The text of `shared.yaml` from which the nodes' configurations were last derived.
+    #[serde(default)]
+    pub shared_settings: String,
+    /// The highest id among the nodes that were removed.
+    #[serde(default)]
+    pub last_removed_id: u64,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -88,6 +98,16 @@ impl Plan {
         Ok((serde_json::from_str(&text).map_err(damaged)?, lock))
     }
 
+    /// The content of [`PLAN_FILE`].
+    pub fn to_json(&self) -> CommandResult<String> {
+        Ok(serde_json::to_string_pretty(self)? + "\n")
+    }
+
+    /// The highest id that a node has had.
+    pub fn last_id(&self) -> u64 {
+        self.nodes.iter().map(|node| node.id).fold(self.last_removed_id, u64::max)
+    }
+
     /// Refuses hosts and names that cannot work together.
     pub fn check(&self) -> Result<(), String> {
         for (index, Node { host, .. }) in self.nodes.iter().enumerate() {
@@ -108,7 +128,7 @@ impl Plan {
             return Err(format!("the balancer's {balancer} is a port of {}: give one of them another", node.name()));
         }
         let mut taken = vec![BALANCER_NAME];
-        for name in self.admins().chain(&self.clients) {
+        for name in self.names() {
             if taken.iter().any(|other| other.eq_ignore_ascii_case(name)) {
                 return Err(format!(
                     "the name {name} is taken: clients, administrator and balancer each need their own"
@@ -127,9 +147,27 @@ impl Plan {
         Ok(())
     }
 
-    /// The names of all administrators.
-    pub fn admins(&self) -> impl Iterator<Item = &String> {
-        [&self.admin].into_iter().chain(&self.further_admins)
+    /// The names of all clients and administrators that there have been.
+    pub fn names(&self) -> impl Iterator<Item = &String> {
+        [&self.admin].into_iter().chain(&self.further_admins).chain(&self.clients)
+    }
+
+    pub fn active_clients(&self) -> impl Iterator<Item = &String> {
+        self.clients.iter().filter(|name| !self.retired.contains(*name))
+    }
+
+    pub fn active_admins(&self) -> impl Iterator<Item = &String> {
+        [&self.admin].into_iter().chain(&self.further_admins).filter(|name| !self.retired.contains(*name))
+    }
+
+    /// The administrator whose profile the printed commands use.
+    pub fn first_admin(&self) -> &String {
+        self.active_admins().next().unwrap_or(&self.admin)
+    }
+
+    /// Whether the nodes leave it to the policy who may sign.
+    pub fn admits_by_policy(&self) -> bool {
+        self.has_policy || self.shared_settings.contains("@policy")
     }
 
     /// The folder with an administrator's certificate and profile.
@@ -156,7 +194,7 @@ impl Plan {
     }
 
     /// The files that all nodes have alike.
-    pub fn shared_files(&self) -> Vec<&'static str> {
+    pub fn common_files(&self) -> Vec<&'static str> {
         let files = [
             (NETWORK_FILE, self.network == NETWORK_FILE),
             (SEALING_KEY, matches!(self.sealer, Sealer::Local)),

@@ -32,7 +32,7 @@ pub(super) struct RenewArgs {
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..=3650))]
     days: Option<u16>,
     /// Also replace the keys of these nodes, clients and administrators, or of the balancer; comma-separated
-    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "ca_step")]
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with_all = ["add_ca", "drop_ca"])]
     new_key: Vec<String>,
     /// Trust a second CA for this group: a new one, or yours in ca/GROUP-next.pem and ca/GROUP-next.key
     #[arg(long, value_name = "GROUP", group = "ca_step", conflicts_with = "days")]
@@ -81,9 +81,10 @@ pub(super) fn renew(args: &RenewArgs) -> CommandResult {
     }
 
     let mut holders = Holder::all(&plan);
+    holders.retain(|holder| args.switch_ca.is_none_or(|ca| holder.issuer == ca));
+    check_names(&holders, &args.new_key)?;
     if let Some(ca) = args.switch_ca {
         replace_ca::switch(&plan, ca, dir)?;
-        holders.retain(|holder| holder.issuer == ca);
     }
 
     let failures = reissue(&steps, &holders, args.days.unwrap_or(first_days), &args.new_key)?;
@@ -93,13 +94,16 @@ pub(super) fn renew(args: &RenewArgs) -> CommandResult {
     Ok(Exit::from_failures(failures, holders.len()))
 }
 
-/// Gives these holders new certificates, and new keys to those in `new_keys`. Returns how many got none.
-fn reissue(steps: &Steps<'_>, holders: &[Holder], days: u16, new_keys: &[String]) -> CommandResult<usize> {
+fn check_names(holders: &[Holder], new_keys: &[String]) -> CommandResult<()> {
     if let Some(unknown) = new_keys.iter().find(|name| !holders.iter().any(|holder| holder.is_called(name))) {
         let names: Vec<&str> = holders.iter().map(|holder| holder.subject.name.as_str()).collect();
         return Err(usage(format!("--new-key {unknown}: there is no such certificate, only {}", names.join(", "))));
     }
+    Ok(())
+}
 
+/// Gives these holders new certificates, and new keys to those in `new_keys`. Returns how many got none.
+fn reissue(steps: &Steps<'_>, holders: &[Holder], days: u16, new_keys: &[String]) -> CommandResult<usize> {
     let mut batch = Batch::new(steps.dir);
     let issuers = Issuers::open(holders, days, &batch)?;
     issuers.warn_if_distrusted(holders, &batch);
@@ -118,7 +122,7 @@ fn reissue(steps: &Steps<'_>, holders: &[Holder], days: u16, new_keys: &[String]
     }
     if !new_keys.is_empty() {
         output::complain(
-            "warning: the certificates of the old keys stay valid until they end. If a key has leaked, follow \
+            "warning: the certificates of the old keys stay valid until they end, or their CA is dropped. If a key has leaked, follow \
              docs/runbooks/clients-and-administrators.md#a-key-has-leaked",
         );
     }

@@ -2,7 +2,8 @@
 
 use super::holder::{Ca, Holder};
 use super::plan::{Node, Plan, SEALING_KEY, Sealer};
-use super::texts::{HAPROXY_FILE, PROFILE_FILE, config_file, uses_ipv6, word};
+use super::shared::SETTINGS_FILE;
+use super::texts::{HAPROXY_FILE, config_file, profile_file, uses_ipv6, word};
 use crate::output;
 use std::net::IpAddr;
 use std::path::Path;
@@ -26,10 +27,11 @@ impl Steps<'_> {
         let nodes =
             plan.nodes.iter().map(|node| row(&node.name(), &format!("/etc/consigner of {}", node.host.authority())));
         let clients =
-            plan.clients.iter().map(|name| row(&format!("clients/{name}"), "a validator client's certificate"));
+            plan.active_clients().map(|name| row(&format!("clients/{name}"), "a validator client's certificate"));
         let mut rows: Vec<_> = nodes.chain(clients).collect();
         rows.push(row("admin", "the administrator's profile; identity.p12 is for a browser"));
         rows.push(row("haproxy", "/etc/haproxy of the balancer"));
+        rows.push(row(SETTINGS_FILE, "your own settings for all nodes"));
         rows.extend(until.as_ref().map(|_| row("ca", "the CAs' keys; they belong on no node")));
         if matches!(plan.sealer, Sealer::Local) {
             rows.push(row(SEALING_KEY, "back it up: without it no validator key and no backup opens"));
@@ -89,7 +91,7 @@ impl Steps<'_> {
         );
         self.start_balancer("Start HAProxy, which loses its former haproxy.cfg", "restart");
         let url = plan.balancer.url();
-        let check = plan.clients.first().map(|name| {
+        let check = plan.active_clients().next().map(|name| {
             let [ca, cert, key] = ["ca", "cert", "key"].map(|file| self.path(&format!("clients/{name}/{file}.pem")));
             let list = word(&format!("{url}/api/v1/eth2/publicKeys"));
             format!("curl --cacert {ca} --cert {cert} --key {key} {list}")
@@ -111,7 +113,7 @@ impl Steps<'_> {
         }
         if is_affected(Ca::Admins) {
             let folders: Vec<String> =
-                self.plan.admins().map(|name| self.path(&self.plan.admin_folder(name))).collect();
+                self.plan.active_admins().map(|name| self.path(&self.plan.admin_folder(name))).collect();
             step(&format!("Replace the copies of {}, in browsers too.", folders.join(", ")), []);
         }
     }
@@ -142,7 +144,7 @@ impl Steps<'_> {
     }
 
     pub fn dropped_ca(&self, ca: Ca) {
-        output::line(&format!("The folders now trust only the new {}' CA.", ca.name()));
+        output::line(&format!("The folders now trust only the current {}' CA.", ca.name()));
         self.hand_out_trust(ca);
     }
 
@@ -167,13 +169,13 @@ impl Steps<'_> {
     fn admit(&self, name: &str, folder: &str, role: &str, setting: &str) {
         output::line(&format!("Wrote {}.", self.path(folder)));
 
-        if self.plan.has_policy {
+        if self.plan.admits_by_policy() {
             let command = format!("consigner policy apply {} --grant {name}={role}", self.profile());
             return step("If the cluster is formed already, give it this role or another one:", [command]);
         }
         step(
             &format!(
-                "Add {name} to {setting} in each running node's consigner.yaml, and restart them one by one.\n\
+                "The nodes' folders now have {name} in {setting}. `consigner init update` prints how to hand them out.\n\
                  If a policy is applied, give it a role there: consigner policy apply --grant {name}=ROLE"
             ),
             [],
@@ -182,36 +184,143 @@ impl Steps<'_> {
 
     /// `outside` is the node's address, if the other nodes do not admit it yet.
     pub fn join(&self, node: &Node, replaces: Option<u64>, outside: Option<IpAddr>) {
-        let Node { id, host, .. } = node;
-        let profile = self.profile();
-        output::line(&format!("Wrote {}. Repeat there what you have changed on the others.", self.path(&node.name())));
+        output::line(&format!(
+            "Wrote {}, with the settings of {}. It lacks what you have changed directly on the other nodes.",
+            self.path(&node.name()),
+            self.path(SETTINGS_FILE)
+        ));
+
         if let Some(address) = outside {
-            step(&format!("Add {address} to peer.ip-allowlist of the other nodes, and restart them one by one."), []);
+            let others = self.plan.nodes.iter().filter(|other| other.id != node.id);
+            step(
+                &format!("The other nodes do not admit {address} yet. Give them their new files, one by one:"),
+                others.flat_map(|other| self.restart(other)),
+            );
         }
         if let Some(old) = replaces {
             step(&format!("Stop node {old} for good. On its machine, move /etc/consigner and the data away."), []);
         }
-        let token = self.path(&format!("{}/join-token", node.name()));
-        let change = replaces.map_or_else(|| format!("add --id {id}"), |old| format!("replace --id {old} --with {id}"));
-        let mut commands = vec![format!("consigner cluster join-token {profile} --id {id} --to {token}")];
-        commands.extend(self.install(node));
-        commands.push(format!("consigner cluster {change} {profile} --peer-addr {}", word(&host.peer_addr())));
-        step("With Consigner installed on its host, start the node and let it join:", commands);
+        step(
+            "With Consigner installed on its host, start the node and let it join:",
+            self.join_commands(node, replaces),
+        );
         self.start_balancer("Tell HAProxy", "reload");
     }
 
-    fn install(&self, node: &Node) -> Vec<String> {
-        let name = node.name();
+    fn join_commands(&self, node: &Node, replaces: Option<u64>) -> Vec<String> {
+        let Node { id, host, .. } = node;
+        let profile = self.profile();
+        let token = self.path(&format!("{}/join-token", node.name()));
+        let change = replaces.map_or_else(|| format!("add --id {id}"), |old| format!("replace --id {old} --with {id}"));
+
+        let mut commands = vec![format!("consigner cluster join-token {profile} --id {id} --to {token}")];
+        commands.extend(self.install(node));
+        commands
+            .push(format!("consigner cluster {change} {profile} --peer-addr {} --wait 2m", word(&host.peer_addr())));
+        commands
+    }
+
+    pub fn remove(&self, ids: &[u64]) {
+        self.start_balancer("Take the nodes out of HAProxy", "reload");
+        let commands = ids.iter().map(|id| format!("consigner cluster remove {} --id {id}", self.profile()));
+        step("Then remove them from the cluster:", commands);
+
+        let folders: Vec<String> = ids.iter().map(|id| self.path(&format!("node{id}"))).collect();
+        step(&format!("Stop them, erase their disks, and delete {}, which hold their keys.", folders.join(", ")), []);
+    }
+
+    pub fn withdraw(&self, names: &[String]) {
+        let commands = names.iter().map(|name| format!("consigner policy apply {} --withdraw {name}", self.profile()));
+        step("If the cluster has a policy, this shuts them out at once:", commands);
+    }
+
+    pub fn restart_nodes(&self) {
+        output::line("The folders are up to date.");
+        let mut commands: Vec<String> = self.plan.nodes.iter().flat_map(|node| self.restart(node)).collect();
+        commands.push(self.wait_for_members());
+        step(
+            "Give each node its folder and restart it. Stop at the first command that fails. If a node is not ready because\n\
+             of its present settings, begin with that one, and leave out the wait before it.",
+            commands,
+        );
+    }
+
+    /// Restarts a node with its new files, once the others can do without it.
+    fn restart(&self, node: &Node) -> Vec<String> {
+        let mut commands = vec![self.wait_for_members()];
         if node.runs_in_folder {
-            let log = self.path(&format!("{name}/log"));
+            commands.push(format!("# stop {}, and start it again", node.name()));
+            return commands;
+        }
+
+        commands.extend(self.run_installer(node, " --update"));
+        commands
+    }
+
+    fn wait_for_members(&self) -> String {
+        format!("consigner cluster status {} --wait 2m", self.profile())
+    }
+
+    pub fn restore(&self, old_dir: &Path) {
+        let Some((first, others)) = self.plan.nodes.split_first() else { return };
+        output::line(&format!("Wrote {}, for the new cluster {}.", self.dir.display(), self.plan.cluster_id));
+
+        step(
+            "Stop every old node for good: two clusters with the same keys get them slashed. On a host that is used again,\n\
+             move /etc/consigner and the contents of /var/lib/consigner away. Erase no disk before the new cluster signs.",
+            [],
+        );
+        step(
+            "With Consigner installed on each host, restore the first node. Put in your backup and its passphrase file, and\n\
+             add every other source that is left (consigner cluster restore --help). The backup's policy comes back with\n\
+             everybody that it admitted: if somebody was shut out since, give the right one with --policy.",
+            self.restore_commands(first),
+        );
+        step("Wait until it is ready:", [self.wait_for_members()]);
+        self.start_balancer("Tell HAProxy", "restart");
+        if !others.is_empty() {
+            step("Let the other nodes join:", others.iter().flat_map(|node| self.join_commands(node, None)));
+        }
+        step(&format!("Restart the sidecars, take a new backup, and delete {}.", old_dir.display()), []);
+    }
+
+    fn restore_commands(&self, node: &Node) -> Vec<String> {
+        let sources = "--backup BACKUP --passphrase-file PASSPHRASE --resume-at-epoch now";
+        if node.runs_in_folder || node.host.is_loopback() {
+            let sudo = if node.runs_in_folder { "" } else { "sudo " };
+            let restore =
+                format!("{sudo}consigner cluster restore --config {} {sources}", self.path(&config_file(node)));
+            return [vec![restore], self.install(node)].concat();
+        }
+
+        let (name, host) = (node.name(), &node.host.name);
+        vec![
+            format!(
+                "scp -r {} BACKUP PASSPHRASE {}",
+                self.path(&name),
+                word(&format!("root@{}:", node.host.bracketed()))
+            ),
+            format!("ssh -t root@{host} consigner cluster restore --config {} {sources}", config_file(node)),
+            format!("ssh root@{host} 'rm PASSPHRASE && sh {name}/install.sh'"),
+        ]
+    }
+
+    fn install(&self, node: &Node) -> Vec<String> {
+        if node.runs_in_folder {
+            let log = self.path(&format!("{}/log", node.name()));
             return vec![format!("consigner run --config {} 2>>{log} &", self.path(&config_file(node)))];
         }
+        self.run_installer(node, "")
+    }
+
+    fn run_installer(&self, node: &Node, flags: &str) -> Vec<String> {
+        let name = node.name();
         if node.host.is_loopback() {
-            return vec![format!("sudo sh {}", self.path(&format!("{name}/install.sh")))];
+            return vec![format!("sudo sh {}{flags}", self.path(&format!("{name}/install.sh")))];
         }
         vec![
             format!("scp -r {} {}", self.path(&name), word(&format!("root@{}:", node.host.bracketed()))),
-            format!("ssh root@{} sh {name}/install.sh", node.host.name),
+            format!("ssh root@{} sh {name}/install.sh{flags}", node.host.name),
         ]
     }
 
@@ -237,7 +346,7 @@ impl Steps<'_> {
     }
 
     fn profile(&self) -> String {
-        format!("--profile {}", self.path(PROFILE_FILE))
+        format!("--profile {}", self.path(&profile_file(self.plan, self.plan.first_admin())))
     }
 
     fn path(&self, file: &str) -> String {

@@ -1,14 +1,10 @@
-//! The text files that follow from a plan: each node's folder, the balancer's file, profiles and the first policy.
+//! The text files that follow from a plan: each node's configuration, the balancer's file, profiles and the first policy.
 
-use super::batch::Batch;
 use super::holder::api_name;
 use super::plan::{Node, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN};
-use consigner_base::error::Result;
-use consigner_node::files::{PUBLIC, SECRET};
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
-pub(super) const PROFILE_FILE: &str = "admin/profile.yaml";
 pub(super) const POLICY_FILE: &str = "admin/policy.yaml";
 pub(super) const HAPROXY_FILE: &str = "haproxy/haproxy.cfg";
 
@@ -26,26 +22,11 @@ const HAPROXY_RESOLVERS: &str = "    # HAProxy's resolver follows DNS, but reads
 resolvers dns
     parse-resolv-conf";
 
-const SCRIPT_MODE: u32 = 0o755;
-
 pub(super) fn config_file(node: &Node) -> String {
     format!("{}/consigner.yaml", node.name())
 }
 
-/// Adds a node's folder, but for its certificates.
-pub(super) fn add_folder(plan: &Plan, node: &Node, batch: &mut Batch) -> Result<()> {
-    let name = node.name();
-    batch.create(&config_file(node), config(plan, node), PUBLIC);
-    batch.create(&format!("{name}/install.sh"), include_str!("install.sh"), SCRIPT_MODE);
-    if matches!(plan.sealer, Sealer::Local) {
-        batch.create(&format!("{name}/credentials.conf"), include_str!("credentials.conf"), PUBLIC);
-    }
-    for file in plan.shared_files() {
-        batch.create(&format!("{name}/{file}"), batch.read(file)?, SECRET);
-    }
-    Ok(())
-}
-
+/// A node's configuration without the shared settings.
 pub(super) fn config(plan: &Plan, node: &Node) -> String {
     let Node { id, host, .. } = node;
     let name = node.name();
@@ -58,9 +39,12 @@ pub(super) fn config(plan: &Plan, node: &Node) -> String {
         "/var/lib/consigner  # on a local disk; never copy or restore it"
     };
     let (clients, admins) = if plan.has_policy {
-        ("[\"@policy\"]  # the cluster's policy says who may sign".to_owned(), vec![&plan.admin])
+        ("[\"@policy\"]  # the cluster's policy says who may sign".to_owned(), vec![plan.first_admin()])
     } else {
-        (format!("{}  # the common names that may sign", list(&plan.clients)), plan.admins().collect())
+        (
+            format!("{}  # the common names that may sign", list(&Vec::from_iter(plan.active_clients()))),
+            plan.active_admins().collect(),
+        )
     };
 
     format!(
@@ -171,8 +155,8 @@ pub(super) fn profile(plan: &Plan, admin: &str) -> String {
 
 /// Gives validator clients their duties, and nobody the messages that cannot be undone.
 pub(super) fn policy(plan: &Plan) -> String {
-    let clients = plan.clients.iter().map(|name| (name, "validator"));
-    let admins = plan.admins().map(|name| (name, "operator"));
+    let clients = plan.active_clients().map(|name| (name, "validator"));
+    let admins = plan.active_admins().map(|name| (name, "operator"));
     let entries = clients.chain(admins).map(|(name, role)| {
         format!("  - {{name: {0}, certificate: {{common-name: {0}}}, roles: [{role}]}}\n", quoted(name))
     });

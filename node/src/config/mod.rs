@@ -76,6 +76,14 @@ pub fn gather(file: &Path, environment: impl IntoIterator<Item = (String, String
     settings
 }
 
+/// The settings of a document alone. Problems are reported against `file`.
+#[must_use]
+pub fn settings_in(file: &Path, document: Tree) -> Settings {
+    let mut settings = Settings::default();
+    settings.take_read(file, Ok(document));
+    settings
+}
+
 /// Checks everything that needs no disk.
 pub fn resolve(settings: &Settings) -> Result<Loaded, ConfigError> {
     if let Some(problem) = &settings.unread {

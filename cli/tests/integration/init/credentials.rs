@@ -64,7 +64,9 @@ fn a_step_out_of_order_is_refused_and_an_interrupted_one_is_finished() {
 
     site.shell("cd cluster/ca; mv nodes.pem nodes-previous.pem; mv nodes-next.pem nodes.pem");
     assert_says(&site.ends(2, &format!("{RENEW} --drop-ca nodes")), &["would be shut out"]);
-    site.ends(0, &format!("{RENEW} --switch-ca nodes"));
+    let leaked = site.read("cluster/node1/tls/node1-peer.key");
+    site.ends(0, &format!("{RENEW} --switch-ca nodes --new-key node1,node2,node3"));
+    assert_ne!(site.read("cluster/node1/tls/node1-peer.key"), leaked);
     assert_says(&site.ends(2, &format!("{RENEW} --add-ca nodes")), &["finish that with --drop-ca nodes"]);
 
     site.ends(0, &format!("{RENEW} --drop-ca nodes"));

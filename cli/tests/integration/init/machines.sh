@@ -31,10 +31,19 @@ start_node() {
     install -d -m 0500 -o consigner $CREDENTIALS_DIRECTORY
     while IFS='=' read -r name line; do
         [ "$name" != LoadCredential ] || install -m 0400 -o consigner "${line#*:}" "$CREDENTIALS_DIRECTORY/${line%%:*}"
-    done </etc/systemd/system/consigner.service.d/credentials.conf
+    done < <(grep -rh = /etc/systemd/system/consigner.service.d)
     line=$(sed -n 's/^ExecStart=//p' $site/consigner.service)
-    setpriv --reuid consigner --regid consigner --clear-groups sh -c "exec $line" &>/var/lib/consigner.log &
+    setpriv --reuid consigner --regid consigner --clear-groups sh -c "exec $line" &>>/var/lib/consigner.log &
     echo $! >/run/consigner.pid
+}
+
+stop_node() {
+    local pid
+    pid=$(cat /run/consigner.pid)
+    kill "$pid"
+    # Nobody may be waiting for it, so it can remain as a zombie.
+    while grep -qs '^State:\s[^Z]' "/proc/$pid/status"; do sleep 0.1; done
+    rm /run/consigner.pid
 }
 
 case ${0##*/} in
@@ -51,6 +60,7 @@ scp)
     ;;
 apt-get)
     test -e "$3"
+    if grep -q consigner /etc/passwd; then exit; fi
     echo consigner:x:990:990::/var/lib/consigner:/bin/false >>/etc/passwd
     echo consigner:x:990: >>/etc/group
     if [ "${4:-}" = haproxy ]; then
@@ -64,8 +74,13 @@ systemctl)
     case $* in
     daemon-reload) ;;
     "enable --now consigner") start_node ;;
-    "restart haproxy") haproxy -D -p /run/haproxy.pid -f /etc/haproxy/haproxy.cfg >/dev/null ;;
-    "reload haproxy") haproxy -D -f /etc/haproxy/haproxy.cfg -sf "$(cat /run/haproxy.pid)" >/dev/null ;;
+    "disable --now consigner") stop_node ;;
+    "restart consigner") stop_node && start_node ;;
+    "restart haproxy" | "reload haproxy")
+        touch /run/haproxy.pid
+        mapfile -t running </run/haproxy.pid
+        haproxy -D -p /run/haproxy.pid -f /etc/haproxy/haproxy.cfg -sf "${running[@]}" >/dev/null
+        ;;
     *) exit 2 ;;
     esac
     ;;

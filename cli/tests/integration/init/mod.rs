@@ -8,3 +8,4 @@ mod machines;
 mod runbooks;
 mod running;
 mod site;
+mod update;

@@ -4,6 +4,8 @@ use super::machines::{Machines, block, curl_for_a_signature, first_signature};
 
 const ACCESS: &str = include_str!("../../../../docs/runbooks/clients-and-administrators.md");
 const REPLACE_CA: &str = include_str!("../../../../docs/runbooks/replace-a-ca.md");
+const SETTINGS: &str = include_str!("../../../../docs/runbooks/change-settings.md");
+const RESTORE: &str = include_str!("../../../../docs/runbooks/restore.md");
 const EXIT: &str = include_str!("../../../../docs/runbooks/voluntary-exit.md");
 
 /// What the operator would get from a beacon node on Hoodi.
@@ -27,17 +29,22 @@ fn commands(page: &str) -> String {
     marks.map(|mark| block(page, mark)).collect()
 }
 
-/// A validator client with its own copy of its folder. A duty that it cannot get signed in three seconds is lost.
-fn client_in_the_background() -> String {
+/// Runs commands while a validator client signs with its own copy of its folder. A duty that it cannot get signed in three
+/// seconds is lost.
+fn while_a_client_signs(commands: &str) -> String {
     let duty = curl_for_a_signature().replace("--retry 60", "--retry 3").replace("cluster/clients/validator", "client");
     format!(
-        "CLIENT_DIR=client
+        "rm -rf client done
         cp -r cluster/clients/validator client
+        CLIENT_DIR=client
         until [ -e done ]; do
             if {duty} >/dev/null; then echo signed; else echo lost; fi
             sleep 0.2
-        done >duties &
+        done >>duties &
         client=$!
+        {commands}
+        touch done
+        wait $client
         "
     )
 }
@@ -46,27 +53,32 @@ fn client_in_the_background() -> String {
 #[ignore = "needs root, iproute2, HAProxy and curl; runs alone"]
 fn the_runbooks_lose_no_duty() {
     let machines = Machines::new();
+    let before_the_restore = [
+        &commands(EXIT),
+        "cp cluster/ca/nodes.pem first-ca.pem\n",
+        &commands(REPLACE_CA),
+        "if curl -s --cacert first-ca.pem --cert client/cert.pem --key client/key.pem https://10.0.0.1:9000/upcheck; then
+            exit 1
+        fi
+        ssh root@10.0.0.3 cat /etc/consigner/tls/nodes-ca.pem | cmp - cluster/ca/nodes.pem
+        ",
+        &commands(SETTINGS),
+        "ssh root@10.0.0.2 grep -q shared/master /etc/consigner/consigner.yaml
+        ssh root@10.0.0.2 test ! -e node2
+        ",
+    ];
     let script = [
         IS_REFUSED,
         BEACON_NODE,
         &first_signature(),
-        &client_in_the_background(),
-        "cp -r cluster first\n",
-        &commands(EXIT),
-        "is_refused cluster/clients/exits /api/v1/eth2/publicKeys\n",
-        &commands(REPLACE_CA),
-        &commands(ACCESS),
-        "is_refused cluster/clients/teku /api/v1/eth2/publicKeys
+        &while_a_client_signs(&before_the_restore.concat()),
+        &commands(RESTORE),
+        "rm -r cluster; mv restored cluster\n",
+        &format!("{} >restored.json\n", curl_for_a_signature()),
+        &while_a_client_signs(&commands(ACCESS)),
+        "is_refused cluster/clients/exits /api/v1/eth2/publicKeys
+        is_refused cluster/clients/teku /api/v1/eth2/publicKeys
         is_refused cluster/admin /admin/v1/cluster/status
-        if curl -s --cacert first/ca/nodes.pem --cert client/cert.pem --key client/key.pem https://10.0.0.1:9000/upcheck; then
-            exit 1
-        fi
-        ssh root@10.0.0.3 cat /etc/consigner/tls/nodes-ca.pem | cmp - cluster/ca/nodes.pem
-        # Until the nodes have read the last files, and cut the connections of the old CA.
-        sleep 5
-        consigner cluster status --profile cluster/admins/admin-2/profile.yaml
-        touch done
-        wait $client
         ",
     ];
 
@@ -75,4 +87,5 @@ fn the_runbooks_lose_no_duty() {
     let duties = machines.site.read("duties");
     assert!(duties.contains("signed") && !duties.contains("lost"), "{duties}{output}");
     machines.assert_signed(&machines.site.read("exit-request.json"), "exit-signature.json");
+    machines.assert_signed(curl_for_a_signature().split('\'').nth(1).unwrap(), "restored.json");
 }

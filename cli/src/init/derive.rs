@@ -1,0 +1,113 @@
+//! Keeps the files that follow from the plan in step with it, and never overwrites what the operator has edited.
+
+use super::batch::{self, Batch};
+use super::plan::{Node, PLAN_FILE, Plan, SEALING_KEY};
+use super::{shared, texts};
+use crate::exit::{CommandResult, usage};
+use crate::output;
+use consigner_base::error::{Context as _, Result};
+use consigner_node::files::{PUBLIC, SECRET};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+const SCRIPT_MODE: u32 = 0o755;
+
+/// Gives a new node its copies of the files that all nodes have alike.
+pub(super) fn add_common_files(plan: &Plan, node: &Node, batch: &mut Batch) -> Result<()> {
+    let name = node.name();
+    let config = shared::config(plan, node)?;
+
+    // The shared settings may have replaced a file, such as a master key that was then destroyed.
+    for file in plan.common_files().into_iter().filter(|file| config.contains(file)) {
+        if file == SEALING_KEY {
+            batch.create(&format!("{name}/credentials.conf"), include_str!("credentials.conf"), PUBLIC);
+        }
+        let content = batch.read(file).with_context(|| format!("{name} needs the directory's {file}"))?;
+        batch.create(&format!("{name}/{file}"), content, SECRET);
+    }
+    Ok(())
+}
+
+/// Copies the files in `shared/` of a directory to each node's folder. The copy of a master key is never replaced.
+pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> CommandResult<()> {
+    let master_keys = shared::master_key_files(plan)?;
+
+    for file in shared::files(dir)? {
+        let content = batch::read_bytes(&dir.join(&file))?;
+        for node in &plan.nodes {
+            let copy = format!("{}/{file}", node.name());
+            let path = batch.path(&copy);
+
+            if master_keys.contains(&file) && path.exists() && batch::read_bytes(&path)? != content {
+                return Err(usage(format!(
+                    "{file} is a master key, and differs from its copy in {}, which may be the only one left. Copy that \
+                     back, and give a new key a new name",
+                    path.display()
+                )));
+            }
+            batch.replace(&copy, &content, SECRET);
+        }
+    }
+    Ok(())
+}
+
+/// Writes the plan and all that is derived from it. `old` is the plan that the directory was written from.
+///
+/// Returns how many files were left alone because they were edited.
+pub(super) fn refresh(old: Option<&Plan>, plan: &Plan, batch: &mut Batch) -> CommandResult<usize> {
+    let old_texts = old.map(|old| derived_texts(old, batch)).transpose()?.unwrap_or_default();
+
+    let mut edited = 0;
+    for (file, new) in derived_texts(plan, batch)? {
+        let old = old_texts.get(&file).map_or("", String::as_str);
+        let is_unedited =
+            !batch.path(&file).exists() || batch.read(&file).is_ok_and(|text| [old, &new].contains(&&**text));
+
+        if is_unedited {
+            batch.replace(&file, new, PUBLIC);
+        } else {
+            edited += 1;
+            warn_of_edit(batch, &file, &new);
+        }
+    }
+
+    for node in &plan.nodes {
+        batch.replace(&format!("{}/install.sh", node.name()), include_str!("install.sh"), SCRIPT_MODE);
+    }
+
+    // Last, so that an interrupted run still knows which texts were not edited.
+    batch.replace(PLAN_FILE, plan.to_json()?, PUBLIC);
+    Ok(edited)
+}
+
+/// The texts that follow from a plan, by their paths in the directory.
+pub(super) fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<String, String>> {
+    let mut derived = BTreeMap::new();
+    for node in &plan.nodes {
+        derived.insert(texts::config_file(node), shared::config(plan, node)?);
+    }
+    for admin in plan.active_admins() {
+        derived.insert(texts::profile_file(plan, admin), texts::profile(plan, admin));
+    }
+    if plan.has_policy {
+        derived.insert(texts::POLICY_FILE.to_owned(), texts::policy(plan));
+    }
+    derived.insert(texts::HAPROXY_FILE.to_owned(), texts::haproxy(plan, batch.dir()));
+    Ok(derived)
+}
+
+fn warn_of_edit(batch: &Batch, file: &str, new: &str) {
+    let present = batch.read(file).unwrap_or_default();
+    let lacking: Vec<&str> = new.lines().filter(|line| !present.lines().any(|known| known == *line)).collect();
+
+    let needs = if lacking.is_empty() { "." } else { "; it needs:" };
+    output::complain(&format!(
+        "warning: {} was edited or written by another version, so it is left as it is{needs}",
+        batch.path(file).display()
+    ));
+    lacking.into_iter().for_each(output::complain);
+    output::complain(&format!(
+        "To have it written anew, delete it and run `consigner init update`. Settings for nodes belong in {}.",
+        shared::SETTINGS_FILE
+    ));
+}

@@ -1,0 +1,105 @@
+//! `consigner init restore`: the directory of a cluster that takes the place of a lost one.
+//!
+//! It has a new cluster id, but the same hosts, certificates and master key, so clients need no new files. The old
+//! directory is only read.
+
+use super::batch::{self, Batch};
+use super::certificates::random_hex;
+use super::create::check_empty;
+use super::holder::Holder;
+use super::plan::Plan;
+use super::steps::Steps;
+use super::{derive, shared};
+use crate::exit::{CommandResult, Exit, usage};
+use crate::output;
+use clap::Args;
+use consigner_base::error::Result;
+use consigner_node::files::SECRET;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+
+#[derive(Debug, Args)]
+#[command(after_help = "Example:
+  consigner init restore --dir cluster --to restored
+
+It contacts no host, overwrites nothing, and prints the commands that restore the first node from a backup and let the
+others join. For other hosts, first use `init node` and `init update --remove`. See docs/runbooks/restore.md.")]
+pub(super) struct RestoreArgs {
+    /// Directory that `consigner init` wrote for the lost cluster
+    #[arg(long, value_name = "DIR")]
+    dir: PathBuf,
+    /// Directory to write; new or empty
+    #[arg(long, value_name = "DIR")]
+    to: PathBuf,
+}
+
+pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
+    let (old, _lock) = Plan::open(dir)?;
+    check_empty(to)?;
+    if lies_in(to, dir)? {
+        return Err(usage(format!(
+            "--to lies in {}, which is deleted afterwards: name a directory beside it",
+            dir.display()
+        )));
+    }
+
+    let mut plan = old.clone();
+    plan.cluster_id = random_hex::<16>()?.to_string();
+    for (place, node) in plan.nodes.iter_mut().enumerate() {
+        node.joins = place > 0;
+    }
+    shared::read_settings(&mut plan, dir)?;
+
+    let source = Batch::new(dir);
+    let mut batch = Batch::new(to);
+    for file in kept_files(&plan, &source)? {
+        // Not with its old mode: the medium in a safe may show every file as open to all.
+        batch.create(&file, batch::read_bytes(&source.path(&file))?, SECRET);
+    }
+    for node in &plan.nodes {
+        derive::add_common_files(&plan, node, &mut batch)?;
+    }
+    derive::refresh(None, &plan, &mut batch)?;
+    derive::add_shared_files(&plan, dir, &mut batch)?;
+    batch.write()?;
+
+    warn_of_edits(&old, &source)?;
+    Steps { plan: &plan, dir: to }.restore(dir);
+    Ok(Exit::Done)
+}
+
+/// Whether a path, which need not exist yet, is inside of a directory.
+fn lies_in(path: &Path, dir: &Path) -> Result<bool> {
+    let existing = std::path::absolute(path)?.ancestors().find_map(|folder| folder.canonicalize().ok());
+    let dir = dir.canonicalize()?;
+    Ok(existing.is_some_and(|folder| folder.starts_with(dir)))
+}
+
+/// The files that cannot be derived. Data directories and join tokens belong to the old cluster, and stay behind.
+fn kept_files(plan: &Plan, source: &Batch) -> Result<BTreeSet<String>> {
+    let mut files = BTreeSet::from([shared::SETTINGS_FILE.to_owned()]);
+    files.extend(plan.common_files().into_iter().map(str::to_owned));
+    files.extend(Holder::all(plan).iter().flat_map(Holder::files));
+    files.extend(shared::files(source.dir())?);
+
+    for folder in ["ca", "requests"].into_iter().filter(|folder| source.path(folder).exists()) {
+        files.extend(batch::list(&source.path(folder))?.into_iter().map(|name| format!("{folder}/{name}")));
+    }
+
+    files.retain(|file| source.path(file).is_file());
+    Ok(files)
+}
+
+fn warn_of_edits(old: &Plan, source: &Batch) -> Result<()> {
+    for (file, derived) in derive::derived_texts(old, source)? {
+        if source.read(&file).is_ok_and(|text| *text != derived) {
+            output::complain(&format!(
+                "warning: {} was edited or written by another version, and the new directory lacks the differences. Put \
+                 settings for nodes into {} there, and run `consigner init update`",
+                source.path(&file).display(),
+                shared::SETTINGS_FILE
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,125 @@
+//! What the operator adds to all nodes: the settings in `shared.yaml`, and the files in `shared/`.
+
+use super::batch;
+use super::plan::{Node, Plan};
+use super::texts;
+use crate::exit::{CommandResult, usage};
+use consigner_base::error::{Context as _, Result};
+use consigner_node::config::tree::{Tree, Value};
+use consigner_node::config::{self, ConfigError, Problem};
+use consigner_rules::yaml::YamlError;
+use std::path::Path;
+
+pub(super) const SETTINGS_FILE: &str = "shared.yaml";
+const FOLDER: &str = "shared";
+
+/// The balancer, the profiles and the certificates are derived from the same values, and would no longer fit.
+const DERIVED_SETTINGS: [&str; 11] = [
+    "node.id",
+    "node.name",
+    "cluster.id",
+    "api.listen",
+    "api.advertise-url",
+    "api.tls.cert",
+    "api.tls.key",
+    "peer.listen",
+    "peer.advertise",
+    "peer.tls.cert",
+    "peer.tls.key",
+];
+
+/// Reads `shared.yaml` into the plan, if every node would accept it.
+pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
+    let file = dir.join(SETTINGS_FILE);
+    let text = if file.exists() { batch::read(&file).map_err(usage)?.to_string() } else { String::new() };
+    let shared = parse(&text).map_err(|error| usage(format!("{}:{}: {}", file.display(), error.line, error.what)))?;
+
+    let settings = config::settings_in(&file, shared.clone());
+    if let Some(key) = DERIVED_SETTINGS.into_iter().find(|key| settings.is_set(key)) {
+        let what = "`consigner init` chooses it, so it cannot be set here".to_owned();
+        return Err(usage(Problem::new(settings.origin(key), key, what)));
+    }
+
+    for node in &plan.nodes {
+        // What is missing without the file too, such as Vault's token, comes from the node's environment.
+        let mut own = Tree::parse(&texts::config(plan, node))?;
+        forget_lines(&mut own);
+        let known = problems(&file, own.clone());
+
+        let mut merged = own;
+        merged.merge(shared.clone());
+        let mut added = problems(&file, merged);
+        added.retain(|problem| !known.iter().any(|known| (&known.key, &known.what) == (&problem.key, &problem.what)));
+        if !added.is_empty() {
+            return Err(usage(ConfigError(added)));
+        }
+    }
+
+    plan.shared_settings = text;
+    Ok(())
+}
+
+fn parse(text: &str) -> std::result::Result<Tree, YamlError> {
+    let mut tree = Tree::parse(text)?;
+    drop_empty_values(&mut tree, "");
+    Ok(tree)
+}
+
+/// A heading whose lines are commented out must not delete an allowlist or a CA. Only a sealer can be taken away so.
+fn drop_empty_values(tree: &mut Tree, path: &str) {
+    let Value::Map(entries) = &mut tree.value else { return };
+
+    entries.retain(|(_, entry)| entry.value != Value::Null || path == "keys.sealer.");
+    for (name, entry) in entries {
+        drop_empty_values(entry, &format!("{path}{name}."));
+    }
+}
+
+/// Problems are reported against `shared.yaml`, where the lines of another document would mislead.
+fn forget_lines(tree: &mut Tree) {
+    tree.line = 0;
+    if let Value::Map(entries) = &mut tree.value {
+        entries.iter_mut().for_each(|(_, entry)| forget_lines(entry));
+    }
+}
+
+/// The files that the shared settings name as master keys.
+pub(super) fn master_key_files(plan: &Plan) -> Result<Vec<String>> {
+    let settings = config::settings_in(Path::new(SETTINGS_FILE), parse(&plan.shared_settings)?);
+    let keys = ["key-file", "previous-key-files", "passphrase-file", "previous-passphrase-files"];
+    Ok(keys.iter().flat_map(|key| settings.texts(&format!("keys.sealer.local.{key}"))).collect())
+}
+
+fn problems(file: &Path, document: Tree) -> Vec<Problem> {
+    config::resolve(&config::settings_in(file, document)).err().map(|error| error.0).unwrap_or_default()
+}
+
+/// A node's configuration with the shared settings.
+pub(super) fn config(plan: &Plan, node: &Node) -> Result<String> {
+    let own = texts::config(plan, node);
+    let shared = parse(&plan.shared_settings)?;
+    if shared.value == Value::Map(Vec::new()) {
+        return Ok(own);
+    }
+
+    let mut merged = Tree::parse(&own)?;
+    merged.merge(shared);
+    let head = format!("# Node {}, as `consigner init` derived it. Change {SETTINGS_FILE}, not this file.\n", node.id);
+    Ok(head + &serde_saphyr::to_string(&merged)?)
+}
+
+/// The files of `shared/`, by their paths in the directory. Hidden ones belong to editors and version control.
+pub(super) fn files(dir: &Path) -> Result<Vec<String>> {
+    let folder = dir.join(FOLDER);
+    if !folder.exists() {
+        return Ok(Vec::new());
+    }
+
+    let names = batch::list(&folder)?.into_iter().filter(|name| !name.starts_with('.'));
+    let file = |name: String| {
+        let path = folder.join(&name);
+        let cure = || format!("{} is no file: put the nodes' files directly into {}", path.display(), folder.display());
+        path.is_file().then(|| format!("{FOLDER}/{name}")).with_context(cure)
+    };
+    names.map(file).collect()
+}

@@ -1,0 +1,166 @@
+//! The folders follow `shared.yaml` and the list of nodes.
+
+use super::site::{Site, assert_says};
+
+const UPDATE: &str = "init update --dir cluster";
+
+fn initialised() -> Site {
+    let site = Site::new();
+    site.ends(0, "init --to cluster --network hoodi --host a,b,c");
+    site
+}
+
+#[test]
+fn shared_settings_and_files_reach_present_future_and_restored_nodes() {
+    let site = initialised();
+    let plain = site.read("cluster/node1/consigner.yaml");
+    site.write("cluster/shared.yaml", "limits: {identity: {burst: 77777}}\n");
+    std::fs::create_dir(site.path("cluster/shared")).unwrap();
+    site.write("cluster/shared/db.password", "secret");
+
+    site.ends(0, UPDATE);
+    site.ends(0, "init node --dir cluster d");
+    site.ends(0, "init restore --dir cluster --to restored");
+
+    for folder in ["cluster/node1", "cluster/node4", "restored/node4"] {
+        assert_says(&site.read(&format!("{folder}/consigner.yaml")), &["77777", "5000"]);
+        assert_eq!(site.read(&format!("{folder}/shared/db.password")), "secret");
+
+        let check = format!("config check --config {folder}/consigner.yaml");
+        let output = site.command(&check).env("CONSIGNER_NODE_DATA_DIR", site.path("data")).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+
+    site.write("cluster/shared.yaml", "");
+    site.ends(0, UPDATE);
+    assert_eq!(site.read("cluster/node1/consigner.yaml"), plain);
+}
+
+#[test]
+fn a_wrong_setting_is_named_and_changes_nothing() {
+    let site = initialised();
+    let before = site.read("cluster/node1/consigner.yaml");
+
+    for (settings, reason) in [
+        ("log: {level: debug}\nlgo: 1", "shared.yaml:2: lgo"),
+        ("raft: {heartbeat: 10s}", "raft.heartbeat"),
+        ("node: {id: 1}", "node.id: `consigner init` chooses it"),
+        ("[1]", "a mapping"),
+        ("a: [", "shared.yaml:"),
+    ] {
+        site.write("cluster/shared.yaml", settings);
+        assert_says(&site.ends(2, UPDATE), &[reason]);
+        assert_eq!(site.read("cluster/node1/consigner.yaml"), before);
+    }
+}
+
+#[test]
+fn a_heading_without_lines_deletes_nothing() {
+    let site = initialised();
+    site.write("cluster/shared.yaml", "api:\n  ip-allowlist:\n  tls:\n  # crl: []\nlimits:\n");
+
+    site.ends(0, UPDATE);
+
+    let config = site.read("cluster/node1/consigner.yaml");
+    assert_says(&config, &["admins-ca.pem", "50000"]);
+    assert_eq!(config.matches("10.0.0.0/8").count(), 2, "{config}");
+}
+
+#[test]
+fn a_master_key_is_not_overwritten_and_a_replaced_one_may_be_destroyed() {
+    let site = initialised();
+    site.write("cluster/shared.yaml", "keys: {sealer: {local: {key-file: shared/master.key}}}\n");
+    std::fs::create_dir(site.path("cluster/shared")).unwrap();
+    site.write("cluster/shared/master.key", "in use");
+    site.ends(0, UPDATE);
+
+    site.write("cluster/shared/master.key", "another");
+    assert_says(&site.ends(2, UPDATE), &["shared/master.key is a master key"]);
+    assert_eq!(site.read("cluster/node1/shared/master.key"), "in use");
+
+    site.write("cluster/shared/master.key", "in use");
+    std::fs::remove_file(site.path("cluster/sealing.key")).unwrap();
+    site.ends(0, "init node --dir cluster d");
+    assert_says(&site.ends(2, "init restore --dir cluster --to cluster/inner"), &["name a directory beside it"]);
+    site.ends(0, "init restore --dir cluster --to cluster/../restored");
+    assert!(!site.path("restored/node1/credentials.conf").exists());
+}
+
+#[test]
+fn a_retired_name_comes_back_in_no_file_and_no_printed_step() {
+    for (flags, file) in [("", "admin/policy.yaml"), ("--no-policy", "node2/consigner.yaml")] {
+        let site = Site::new();
+        site.ends(0, &format!("init --to cluster --network hoodi --host a --client leaked,good --admin first {flags}"));
+        assert_says(&site.ends(2, &format!("{UPDATE} --retire first")), &["would leave no administrator"]);
+        site.ends(0, "init admin --dir cluster second");
+
+        site.ends(0, &format!("{UPDATE} --retire leaked,first"));
+
+        assert_says(&site.ends(0, "init node --dir cluster b"), &["--profile cluster/admins/second/profile.yaml"]);
+        let text = site.read(&format!("cluster/{file}"));
+        assert_says(&text, &["good", "second"]);
+        assert!(!text.contains("leaked") && !text.contains("\"first\""), "{text}");
+        assert_says(&site.ends(2, "init client --dir cluster leaked"), &["is taken"]);
+        assert_says(&site.ends(0, "init renew --dir cluster"), &["7 of 7"]);
+    }
+}
+
+#[test]
+fn an_edited_file_stays_until_it_is_deleted() {
+    let site = initialised();
+    let edited = site.read("cluster/node2/consigner.yaml") + "log: {level: debug}\n";
+    site.write("cluster/node2/consigner.yaml", &edited);
+    site.write("cluster/shared.yaml", "log: {format: json}\n");
+
+    for _repeated in 0..2 {
+        assert_says(&site.ends(3, UPDATE), &["node2/consigner.yaml was edited"]);
+        assert_eq!(site.read("cluster/node2/consigner.yaml"), edited);
+    }
+    assert_says(&site.ends(0, "init restore --dir cluster --to restored"), &["node2/consigner.yaml was edited"]);
+
+    std::fs::remove_file(site.path("cluster/node2/consigner.yaml")).unwrap();
+    site.ends(0, UPDATE);
+    assert_says(&site.read("cluster/node2/consigner.yaml"), &["json"]);
+}
+
+#[test]
+fn a_removed_node_leaves_every_file_and_frees_its_host_but_not_its_id() {
+    let site = initialised();
+    site.ends(0, "init admin --dir cluster second");
+    assert_says(&site.ends(2, &format!("{UPDATE} --remove 4")), &["no node has had this id"]);
+    assert_says(&site.ends(2, &format!("{UPDATE} --remove 1,2,3")), &["would leave no node"]);
+
+    for _repeated in 0..2 {
+        assert_says(&site.ends(0, &format!("{UPDATE} --remove 3")), &["cluster remove", "--id 3"]);
+    }
+
+    for file in ["haproxy/haproxy.cfg", "admin/profile.yaml", "admins/second/profile.yaml"] {
+        let text = site.read(&format!("cluster/{file}"));
+        assert!(text.contains("node2") && !text.contains("node3"), "{text}");
+    }
+    assert_says(&site.ends(0, "init renew --dir cluster"), &["8 of 8"]);
+    assert_says(&site.ends(0, "init node --dir cluster c"), &["cluster add --id 4"]);
+}
+
+#[test]
+#[ignore = "needs bash"]
+fn a_restored_directory_keeps_the_credentials_and_nothing_of_the_old_cluster() {
+    let site = initialised();
+    site.shell("mkdir cluster/node1/data; touch cluster/node1/data/log cluster/node2/join-token");
+    let before = site.files("cluster");
+    let plan: serde_json::Value = serde_json::from_str(&site.read("cluster/plan.json")).unwrap();
+
+    site.ends(0, "init restore --dir cluster --to restored");
+
+    assert!(site.files("cluster") == before);
+    assert_eq!(site.shell(&format!("grep -rl {} restored || true", plan["cluster_id"])), "");
+    let differences =
+        site.shell("LC_ALL=C diff -rq cluster restored | grep -v consigner.yaml | cut -d' ' -f2- || true");
+    let expected = "cluster/haproxy/haproxy.cfg and restored/haproxy/haproxy.cfg differ
+in cluster/node1: data
+in cluster/node2: join-token
+cluster/plan.json and restored/plan.json differ
+";
+    assert_eq!(differences, expected);
+    assert_says(&site.ends(2, "init restore --dir cluster --to restored"), &["nothing is overwritten"]);
+}
