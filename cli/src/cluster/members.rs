@@ -5,6 +5,7 @@ use crate::durations::seconds;
 use crate::exit::{CommandResult, Exit};
 use crate::output;
 use clap::Args;
+use consigner_api::client::{CallError, retry};
 use consigner_api::wire::{
     MemberId, MemberIds, MembershipChange, MoveMember, NewMember, PromoteMembers, ReplaceMember, TransferLeader, path,
 };
@@ -21,6 +22,9 @@ struct NewNode {
     /// How long it may take to catch up before it is removed again
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = seconds)]
     catch_up: Duration,
+    /// Retry this long (90s, 10m) while it is still starting, or the cluster is unavailable
+    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    wait: Option<Duration>,
 }
 
 #[derive(Debug, Args)]
@@ -165,13 +169,13 @@ impl NewNode {
 pub(super) async fn add(args: &AddArgs) -> CommandResult {
     let request = args.new.member(args.id, Some(args.peer_addr.clone()), !args.no_promote);
     let done = format!("node {} {}", args.id, if args.no_promote { "is a learner" } else { "votes" });
-    change(&args.access, path::MEMBERS_ADD, &request, &done).await
+    change_within(args.new.wait, &args.access, path::MEMBERS_ADD, &request, &done).await
 }
 
 pub(super) async fn replace(args: &ReplaceArgs) -> CommandResult {
     let request = ReplaceMember { id: args.id, with: args.new.member(args.with, args.peer_addr.clone(), true) };
     let done = format!("node {} votes, node {} is out", args.with, args.id);
-    change(&args.access, path::MEMBERS_REPLACE, &request, &done).await
+    change_within(args.new.wait, &args.access, path::MEMBERS_REPLACE, &request, &done).await
 }
 
 pub(super) async fn promote(args: &PromoteArgs) -> CommandResult {
@@ -200,7 +204,21 @@ pub(super) async fn transfer_leader(args: &TransferArgs) -> CommandResult {
 
 /// Requests a change, then prints `done` and the new membership.
 async fn change(access: &AccessArgs, path: &str, request: &impl Serialize, done: &str) -> CommandResult {
-    let membership: MembershipChange = access.admin()?.post(path, request).await?;
+    change_within(None, access, path, request, done).await
+}
+
+/// Like [`change`], but repeats the request for as long as `wait` while its error may pass.
+async fn change_within(
+    wait: Option<Duration>,
+    access: &AccessArgs,
+    path: &str,
+    request: &impl Serialize,
+    done: &str,
+) -> CommandResult {
+    let client = access.admin()?;
+    let membership: MembershipChange =
+        retry(wait.unwrap_or_default(), CallError::may_pass, || client.post(path, request)).await?;
+
     if !access.printed_json(&membership) {
         output::line(&format!("{done}: {}", describe(&membership)));
         for warning in &membership.warnings {
