@@ -11,6 +11,7 @@ use consigner_api::wire::{ClusterStatus, MemberStatus, Overview};
 use consigner_base::error::one_line;
 use consigner_base::time;
 use consigner_raft::{Description, NodeStatus, Sealing};
+use http::StatusCode;
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::IsTerminal as _;
 use std::time::{Duration, Instant};
@@ -91,7 +92,7 @@ fn is_healthy(status: &Status) -> bool {
 async fn until_healthy(client: &ClusterClient, json: bool, wait: Duration) -> Result<Status, CallError> {
     let deadline = Instant::now() + wait;
     loop {
-        let fetched = if json { fetch(client).await } else { fetch_overview(client).await };
+        let fetched = if json { fetch(client).await } else { fetch_with_verdict(client).await };
         let is_final = fetched.as_ref().map_or_else(|error| !error.may_pass(), is_healthy);
         if is_final || Instant::now() >= deadline {
             return fetched;
@@ -102,6 +103,14 @@ async fn until_healthy(client: &ClusterClient, json: bool, wait: Duration) -> Re
 
 async fn fetch(client: &ClusterClient) -> Result<Status, CallError> {
     Ok(Status { endpoints: admin::endpoints(client).await, cluster: admin::status(client).await?, overview: None })
+}
+
+/// The overview shares a rate limit with open status pages. Those must not make the command fail.
+async fn fetch_with_verdict(client: &ClusterClient) -> Result<Status, CallError> {
+    match fetch_overview(client).await {
+        Err(CallError::Status { status: StatusCode::TOO_MANY_REQUESTS, .. }) => fetch(client).await,
+        fetched => fetched,
+    }
 }
 
 async fn fetch_overview(client: &ClusterClient) -> Result<Status, CallError> {
