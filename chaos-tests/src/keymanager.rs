@@ -96,6 +96,15 @@ struct Statuses {
 #[derive(Deserialize)]
 struct Status {
     status: String,
+    message: Option<String>,
+}
+
+impl Status {
+    /// The key manager API reports a missing quorum with 503 before it turns to the keys, and for each key afterwards.
+    fn is_undecided(&self) -> bool {
+        let message = self.message.as_deref().unwrap_or_default();
+        self.status == "error" && (message.contains("no quorum") || message.contains("import it again"))
+    }
 }
 
 impl LockedKey {
@@ -136,16 +145,22 @@ impl KeyManager {
         let until = Instant::now() + PROMISE_DEADLINE;
         let body = body.to_string();
         let mut is_again = false;
-        // After a 503 the keys may or may not be imported. The retries count as one import in the history.
-        let response = loop {
-            match self.call(node, Method::POST, body.clone()).await {
-                Err(KeyManagerError::Status { status: 503, .. }) if Instant::now() < until => is_again = true,
-                other => break other?,
+        // Without a quorum the keys may or may not be imported. The retries count as one import in the history.
+        let answer = loop {
+            let response = self.call(node, Method::POST, body.clone()).await;
+            let answer: Result<Statuses, _> = response.and_then(|response| read(&response));
+            let is_undecided = match &answer {
+                Ok(answer) => answer.data.iter().any(Status::is_undecided),
+                Err(error) => matches!(error, KeyManagerError::Status { status: 503, .. }),
+            };
+            if !is_undecided || Instant::now() >= until {
+                break answer?;
             }
+
+            is_again = true;
             tokio::time::sleep(AGAIN).await;
         };
         places.into_iter().for_each(|place| history.imported(place));
-        let answer: Statuses = read(&response)?;
         let status = |entry: Status| match entry.status.as_str() {
             "duplicate" if is_again => "imported".to_owned(),
             _ => entry.status,
