@@ -47,7 +47,7 @@ fn assert_nothing_is_left(dir: &str) {
 
 /// The run itself fails unless Postgres refuses a double vote and both kinds of surround vote.
 #[test]
-#[ignore = "needs Postgres"]
+#[ignore = "needs Postgres; heavy load"]
 fn one_command_compares_with_postgres_and_leaves_nothing() {
     let empty = tempfile::tempdir().unwrap();
     let arguments = ["--compare-postgres", "--validators", "128", "--slots", "2", "--kills", "0", "--json"];
@@ -79,7 +79,7 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "heavy load"]
 fn a_running_cluster_is_measured_alone_and_beside_another_program() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(1).to_string();
@@ -112,7 +112,7 @@ fn a_running_cluster_is_measured_alone_and_beside_another_program() {
 }
 
 #[test]
-#[ignore = "slow"]
+#[ignore = "heavy load"]
 fn a_keyholder_is_counted_and_compared_whichever_form_runs() {
     let dir = tempfile::tempdir().unwrap();
     let port = reserve_nodes(1).to_string();
