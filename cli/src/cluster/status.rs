@@ -97,6 +97,8 @@ async fn until_healthy(client: &ClusterClient, json: bool, wait: Duration) -> Re
         if is_final || Instant::now() >= deadline {
             return fetched;
         }
+
+        // Nodes do not announce that they are ready, and asking more often would use up the overview's rate limit.
         tokio::time::sleep(WATCH_EVERY).await;
     }
 }

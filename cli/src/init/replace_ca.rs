@@ -87,7 +87,8 @@ pub(super) fn drop(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
         if cert_file.exists()
             && let Err(error) = verify_chain(&cert_file, &ca_file, side)
         {
-            let (title, error) = (holder.title(), one_line(&error));
+            let title = holder.title();
+            let error = one_line(&error);
             return Err(usage(format!("{title} would be shut out: {error}. Run --switch-ca {name} again")));
         }
     }

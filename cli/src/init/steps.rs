@@ -293,7 +293,8 @@ impl Steps<'_> {
             return [vec![restore], self.install(node)].concat();
         }
 
-        let (name, host) = (node.name(), &node.host.name);
+        let name = node.name();
+        let host = &node.host.name;
         vec![
             format!(
                 "scp -r {} BACKUP PASSPHRASE {}",
