@@ -33,6 +33,7 @@ jobs:
       - name: Build files and image from one binary
         run: |
           build=(docker build --file deploy/container/Dockerfile --build-arg "SOURCE_DATE_EPOCH=$(git log -1 --format=%ct)")
+          build+=(--build-arg "CONSIGNER_COMMIT=$GITHUB_SHA")
           "${build[@]}" --target dist --output dist .
           "${build[@]}" --tag "consigner:$ARCHITECTURE" \
             --label "org.opencontainers.image.version=${GITHUB_REF_NAME#v}" \

@@ -31,6 +31,7 @@ mod records;
 pub mod run;
 #[cfg(test)]
 mod tests;
+mod version;
 
 pub use exit::Exit;
 
@@ -41,7 +42,7 @@ use std::ffi::OsString;
 
 /// A replicated remote signer for Ethereum validators.
 #[derive(Debug, Parser)]
-#[command(name = "consigner", version, arg_required_else_help = true, after_help = EXAMPLES)]
+#[command(name = "consigner", version = version::VERSION, arg_required_else_help = true, after_help = EXAMPLES)]
 pub struct Cli {
     /// The command to run.
     #[command(subcommand)]

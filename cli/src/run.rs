@@ -3,6 +3,7 @@
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use crate::platform::require_linux;
+use crate::version::VERSION;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches};
 use consigner_node::config::keys::{KEYS, Key};
@@ -158,7 +159,7 @@ pub fn main(args: &RunArgs) -> CommandResult {
         _ => {}
     }
     // Boxed for the same reason as other commands.
-    let ended = runtime.block_on(serve::until_stopped(prepared, watchdog, args.stop_with_stdin).boxed_local());
+    let ended = runtime.block_on(serve::until_stopped(prepared, VERSION, watchdog, args.stop_with_stdin).boxed_local());
     // Blocking tasks (a read of stdin, a pool) must not delay the exit.
     runtime.shutdown_background();
     // Reported in the node's log format, not as a command's error.

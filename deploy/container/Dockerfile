@@ -9,6 +9,8 @@ RUN apt-get update && apt-get install -y --no-install-recommends ca-certificates
 WORKDIR /source
 COPY . .
 ARG SOURCE_DATE_EPOCH
+# For the version; the build does not see .git.
+ARG CONSIGNER_COMMIT
 RUN deploy/package --to /dist \
     && dpkg-deb --extract /dist/consigner_*.deb /package \
     && deploy/container/make-root /package/usr /image

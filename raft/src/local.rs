@@ -5,6 +5,7 @@ use crate::types::{Member, TimeSettings};
 
 /// See the fields of [`crate::ClusterOptions`].
 pub struct LocalNode {
+    pub version: &'static str,
     pub member: Member,
     pub rules_max: u32,
     pub time: TimeSettings,

@@ -21,6 +21,8 @@ pub struct ClusterOptions {
     pub cluster_id: ClusterId,
     /// The network that it signs for. With `None` it neither reports nor compares one, like earlier versions.
     pub network: Option<NetworkSpec>,
+    /// The version of this program, as the status shows it.
+    pub version: &'static str,
     /// How this node advertises itself.
     pub member: Member,
     /// The directory for log, state and snapshots.

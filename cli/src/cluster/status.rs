@@ -284,6 +284,13 @@ fn warnings(nodes: &[&NodeStatus]) -> Vec<String> {
     }
     let sealings = nodes.iter().filter_map(|node| Some((node.id, node.description.sealing.as_ref()?)));
     lines.extend(Sealing::disagreement(sealings).map(|what| format!("warning: {what}; give all the same keys.sealer")));
+    let versions: BTreeSet<&str> = nodes.iter().map(|node| node.version.as_str()).collect();
+    if versions.len() > 1 {
+        lines.push(format!(
+            "warning: the versions differ ({}): finish the upgrade",
+            Vec::from_iter(versions).join(", ")
+        ));
+    }
     let leases: BTreeSet<u64> = nodes.iter().filter_map(|node| node.description.lease_us).collect();
     if leases.len() > 1 {
         lines.push("warning: the leases differ: give all nodes the same raft.lease".to_owned());

@@ -152,7 +152,7 @@ impl DoctorReport {
             fail: count(Status::Fail),
             skip: count(Status::Skip),
         };
-        Self { subject, version: env!("CARGO_PKG_VERSION"), summary, findings }
+        Self { subject, version: crate::version::VERSION, summary, findings }
     }
 
     /// Whether the exit code is 0: no FAIL, and with `strict` no WARN either.
@@ -202,7 +202,7 @@ mod tests {
         let json = serde_json::to_value(DoctorReport::new("consigner.yaml".into(), findings)).unwrap();
         let expected = serde_json::json!({
             "subject": "consigner.yaml",
-            "version": env!("CARGO_PKG_VERSION"),
+            "version": crate::version::VERSION,
             "summary": {"pass": 1, "warn": 0, "fail": 1, "skip": 0},
             "findings": [
                 {"id": "keys.sealer", "group": "keys", "title": catalog::SEALER.title, "scope": "node1",

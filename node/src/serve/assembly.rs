@@ -86,6 +86,7 @@ pub(super) fn cluster_options(
     parts: &Parts,
     readiness: &Readiness,
     chain: &Arc<Network>,
+    version: &'static str,
     on_fatal: OnFatal,
 ) -> ClusterOptions {
     let clock = network::clock(&config.network, chain);
@@ -96,6 +97,7 @@ pub(super) fn cluster_options(
         node_id: config.node.id,
         cluster_id: config.cluster_id,
         network: Some(network::spec(&config.network, chain)),
+        version,
         member: Member {
             name: config.node.name.clone(),
             peer_addr: config.peer.advertise.clone(),

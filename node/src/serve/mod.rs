@@ -98,7 +98,7 @@ pub struct Node {
 impl Node {
     /// Starts a node and returns when all listeners are open. It becomes ready later, with its cluster. After an error
     /// nothing is left open.
-    pub async fn start(prepared: Prepared, on_fatal: OnFatal) -> Result<Self> {
+    pub async fn start(prepared: Prepared, version: &'static str, on_fatal: OnFatal) -> Result<Self> {
         let begun = Instant::now();
         let Prepared { config, chain: (chain, genesis_validators_root), secrets, .. } = prepared;
         Phase::Audit.begin(None);
@@ -112,7 +112,7 @@ impl Node {
         let mut parts = Parts::new(&config, secrets).await?;
         let api_tls = parts.listener_tls.iter().find(|(name, _)| *name == ListenerName::Api);
         let readiness = Readiness::new(api_tls.map(|(_, tls)| tls.clone()));
-        let options = cluster_options(&config, &parts, &readiness, &chain, on_fatal.clone());
+        let options = cluster_options(&config, &parts, &readiness, &chain, version, on_fatal.clone());
         let (cluster, peers) = Cluster::open(options).await.context("the node's data")?;
         let background = CancellationToken::new();
         let archive = archive::start(&config, &cluster, &background);
@@ -153,7 +153,7 @@ impl Node {
             let anchoring = audit.clone().anchor(cluster.clone(), settings.anchor_interval);
             spawn_essential("anchors the audit", anchoring, &background, &on_fatal);
         }
-        log_started(&config);
+        log_started(&config, version);
         Ok(Self {
             cluster,
             keyring: parts.keyring,
@@ -234,14 +234,28 @@ fn start_parts(parts: &Parts, background: &CancellationToken, on_fatal: &OnFatal
     }
 }
 
-fn log_started(config: &Config) {
+/// What `consigner history explain` needs of each node.
+fn start_availability_records(
+    app: &Arc<App>,
+    readiness: &Readiness,
+    background: &CancellationToken,
+    on_fatal: &OnFatal,
+) {
+    consigner_api::answer_audit_searches(app);
+
+    let key_loader = app.key_loader.clone();
+    let recording = consigner_api::record_availability(app.clone(), readiness.for_api(move || key_loader.not_ready()));
+    spawn_essential("records the node's availability", recording, background, on_fatal);
+}
+
+fn log_started(config: &Config, version: &str) {
     tracing::info!(
         node = config.node.id,
         name = config.node.name,
         cluster = %config.cluster_id,
         api = %config.api.listener.listen,
         peers = %config.peer.listener.listen,
-        version = env!("CARGO_PKG_VERSION"),
+        version,
         "node started"
     );
 }

@@ -20,7 +20,12 @@ const STOP_DEADLINE: Duration = Duration::from_millis(9_500);
 ///
 /// A fatal error after the start (disk, divergence) ends the process at once with exit code 1: nothing may be
 /// acknowledged after it, and a graceful shutdown would write to the same disk.
-pub async fn until_stopped(prepared: Prepared, watchdog: Option<Watchdog>, stop_with_stdin: bool) -> Result<()> {
+pub async fn until_stopped(
+    prepared: Prepared,
+    version: &'static str,
+    watchdog: Option<Watchdog>,
+    stop_with_stdin: bool,
+) -> Result<()> {
     let hardening = consigner_keys::harden_process();
     if hardening.complete() {
         tracing::info!("{hardening}");
@@ -41,7 +46,7 @@ pub async fn until_stopped(prepared: Prepared, watchdog: Option<Watchdog>, stop_
     });
     let mut start = pin!(async {
         let _until_started = watchdog;
-        Node::start(prepared, exit_on_fatal()).await
+        Node::start(prepared, version, exit_on_fatal()).await
     });
     let (started, why) = tokio::select! {
         started = &mut start => {

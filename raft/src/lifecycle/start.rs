@@ -110,6 +110,7 @@ impl Cluster {
         let consensus = Consensus { raft, wal, applied: shared };
         let cluster = Self(Arc::new(Handles {
             local: LocalNode {
+                version: options.version,
                 member: Member { incarnation: recovered.boot.incarnation_hex(), ..options.member },
                 rules_max: options.rules_max.min(consigner_rules::supported_rules()),
                 time: options.time,

@@ -48,7 +48,7 @@ impl Cluster {
             members: members.collect(),
             node: self.node_id(),
             taken_at_ms: now_ms,
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: self.local.version.to_owned(),
             records: 0,
             keys: state.key_count(),
             maxima: Maxima::default(),

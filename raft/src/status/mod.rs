@@ -69,7 +69,7 @@ impl Cluster {
             keys,
             ready: ready.is_ok(),
             not_ready: ready.err().map(|error| error.reason),
-            version: env!("CARGO_PKG_VERSION").to_owned(),
+            version: self.local.version.to_owned(),
             voters: now.membership_config.voter_ids().collect(),
             rules,
             rules_max: self.local.rules_max,

@@ -104,6 +104,7 @@ impl Plan {
             join_token: Arc::new(|| None),
             rules_max: RULES_VERSION,
             accept_digest: None,
+            version: env!("CARGO_PKG_VERSION"),
             time: Default::default(),
             floor_at: Arc::new(|_| None),
             on_fatal: Arc::new(|reason| panic!("{reason}")),

@@ -56,6 +56,7 @@ async fn open_with_service(lab: &Lab, node: &NewNode) -> (Cluster, PeerService) 
         join_token: Arc::new(|| None),
         rules_max: consigner_rules::RULES_VERSION,
         accept_digest: None,
+        version: env!("CARGO_PKG_VERSION"),
         time: Default::default(),
         floor_at: Arc::new(|_| Some(consigner_rules::command::Floor { slot: 0, source: 0, target: 0 })),
         on_fatal: Arc::new(|_| {}),

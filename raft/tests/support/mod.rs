@@ -194,6 +194,7 @@ impl Lab {
             join_token: Arc::new(move || token),
             rules_max: consigner_rules::RULES_VERSION,
             accept_digest: None,
+            version: env!("CARGO_PKG_VERSION"),
             time: self.time,
             floor_at: Arc::new(move |_| Some(floor)),
             on_fatal: Arc::new(move |reason| noted.lock().unwrap().push(reason.to_owned())),
