@@ -103,12 +103,15 @@ pub enum ClientPolicy {
 }
 
 impl ClientPolicy {
+    /// The only entry of `api.clients` if the policy alone admits clients.
+    pub const BY_POLICY: &str = "@policy";
+
     /// Reads the setting `api.clients`.
     #[must_use]
     pub fn from_setting(names: Vec<String>) -> Self {
         match names.as_slice() {
             [only] if only == "*" => Self::AnyAccepted,
-            [only] if only == "@policy" => Self::ByPolicy,
+            [only] if only == Self::BY_POLICY => Self::ByPolicy,
             _ => Self::Named(names),
         }
     }

@@ -1,21 +1,33 @@
 //! Durations as they are written on the command line.
 
 use consigner_base::time;
+use consigner_node::config::values::{self, TIME_UNITS};
 use std::time::Duration;
 
-/// Parses `90s`, `10m`, `1h` or `2d`.
+/// The longest life of a certificate: that of a CA of `init`.
+const DAYS_MAX: u16 = 3650;
+
+const DAY_SECONDS: u64 = 86_400;
+
+/// Parses a time of a second or more, such as `90s`, `10min`, `1h` or `2d`.
 pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
-    let wrong = || "not a time with a unit, such as 90s, 10m, 1h or 2d".to_owned();
-    let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit()).ok_or_else(wrong)?);
-    let count: u64 = digits.parse().map_err(|_| wrong())?;
-    let unit: u64 = match unit.trim() {
-        "s" => 1,
-        "m" | "min" => 60,
-        "h" => 3_600,
-        "d" => 86_400,
-        _ => return Err(wrong()),
-    };
-    count.checked_mul(unit).filter(|seconds| *seconds > 0).map(Duration::from_secs).ok_or_else(wrong)
+    let duration = values::time_span(text).filter(|duration| duration.as_secs() > 0);
+    duration.ok_or_else(|| format!("not a time of at least 1s with a unit {TIME_UNITS}, such as 90s or 10min"))
+}
+
+/// Parses [`seconds`], or the bare number that the flag took when it was released.
+pub(crate) fn seconds_or_number(text: &str) -> Result<Duration, String> {
+    text.parse().map(Duration::from_secs).or_else(|_| seconds(text))
+}
+
+/// Parses a time in whole days, or a bare number of them.
+pub(crate) fn days(text: &str) -> Result<u16, String> {
+    let seconds = values::time_span(text).map(|duration| duration.as_secs());
+    let whole_days = seconds.filter(|seconds| seconds.is_multiple_of(DAY_SECONDS)).map(|seconds| seconds / DAY_SECONDS);
+
+    let days = text.parse().ok().or_else(|| whole_days?.try_into().ok());
+    days.filter(|days| (1..=DAYS_MAX).contains(days))
+        .ok_or_else(|| format!("not a time in whole days from 1d to {DAYS_MAX}d"))
 }
 
 /// Parses [`seconds`], or a date as the time from now until then.
@@ -39,6 +51,15 @@ mod tests {
         }
         for text in ["", "5", "0s", "h", "1w", "-1s", "99999999999999999999d", "18446744073709551615d"] {
             assert!(seconds(text).is_err(), "{text}");
+        }
+    }
+
+    #[test]
+    fn flags_that_took_a_bare_number_take_a_unit_too() {
+        assert_eq!(seconds_or_number("600"), seconds_or_number("10min"));
+        assert_eq!(["90", "90d", "2160h"].map(days), [Ok(90), Ok(90), Ok(90)]);
+        for text in ["0", "3651", "12h", "3m"] {
+            assert!(days(text).is_err(), "{text}");
         }
     }
 

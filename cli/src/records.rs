@@ -3,6 +3,7 @@
 use crate::output;
 use crate::progress::Progress;
 use consigner_base::time;
+use consigner_node::config::values;
 use serde::Serialize;
 use std::collections::VecDeque;
 
@@ -67,15 +68,7 @@ pub(crate) fn time_or_age(text: &str) -> Result<u64, &'static str> {
 }
 
 fn age_ms(text: &str) -> Option<u64> {
-    let (count, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
-    let seconds = match unit {
-        "s" => 1,
-        "m" | "min" => 60,
-        "h" => 3600,
-        "d" => 24 * 3600,
-        _ => return None,
-    };
-    Some(count.parse::<u64>().ok()?.saturating_mul(seconds * 1000))
+    values::time_span(text)?.as_millis().try_into().ok()
 }
 
 #[cfg(test)]
@@ -86,7 +79,7 @@ mod tests {
     fn times_and_durations_are_understood() {
         assert_eq!(time_or_age("2026-01-01"), Ok(1_767_225_600_000));
         assert_eq!(time_or_age("2025-12-31T23:00:00Z"), Ok(1_767_222_000_000));
-        assert_eq!(time_or_age("999999999999d"), Ok(0));
+        assert_eq!(time_or_age("99999999999d"), Ok(0));
         for (text, age) in
             [("90s", 90_000), ("15min", 900_000), ("15m", 900_000), ("2h", 7_200_000), ("7d", 604_800_000)]
         {
@@ -94,7 +87,7 @@ mod tests {
             let parsed = time_or_age(text).unwrap();
             assert!((before..=time::now_ms()).contains(&(parsed + age)), "{text}");
         }
-        for wrong in ["", "h", "2 h", "yesterday", "2026-01-32", "99999999999999999999d"] {
+        for wrong in ["", "h", "2 w", "yesterday", "2026-01-32", "99999999999999999999d"] {
             assert!(time_or_age(wrong).is_err(), "{wrong}");
         }
     }

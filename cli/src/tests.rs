@@ -77,6 +77,8 @@ fn the_commands_of_the_contract_are_understood() {
         "consigner archive migrate --url postgres://a@b/c --db-ca d --writer w --reader r --dry-run",
         "consigner archive migrate --config n.yaml --adopt 00112233445566778899aabbccddeeff --json",
         "consigner config check --config c.yaml",
+        "consigner init renew --dir d --valid-for 90d",
+        "consigner keys rewrap --dir d --patience 2min",
     ] {
         accepted(line);
     }

@@ -44,7 +44,7 @@ groups:
             The database lost rows, in a failover or a restore, that no member has any more. The export goes on and slashing
             protection is not affected, but nothing proves the rows before the gap. `consigner archive status` names the range.
             Restore a database backup that has them (docs/ARCHIVE.md#lost-rows-and-gaps), and keep
-            `archive.postgres.keep-confirmed-hours` above your backup interval.
+            `archive.postgres.keep-confirmed` above your backup interval.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivegap
       - alert: ConsignerArchiveBehind
         expr: consigner_archive_lag_seconds > 900
@@ -77,7 +77,7 @@ groups:
           description: >-
             Archive rows take half of `archive.outbox-share-percent` of this node's disk. Nothing is lost and signing goes on.
             With Postgres, `consigner archive status` says why they do not leave: bring the database back. Without it they stay
-            for ever, unless you set `archive.retention-days` or `archive.retention-bytes`.
+            for ever, unless you set `archive.retention` or `archive.retention-bytes`.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consigneroutboxfillsup
       - alert: ConsignerOutboxAlmostFull
         expr: consigner_outbox_bytes > 0.8 * consigner_outbox_limit_bytes and consigner_outbox_limit_bytes > 0

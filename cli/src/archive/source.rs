@@ -58,9 +58,9 @@ pub(super) struct DbArgs {
     /// Connect without TLS: anyone on the network path can read and change everything
     #[arg(long, requires = "url", conflicts_with = "db_ca")]
     db_insecure_no_tls: bool,
-    /// Timeout of each database call, in seconds
-    #[arg(long, value_name = "SECONDS", default_value_t = 300)]
-    db_deadline: u64,
+    /// Timeout of each database call
+    #[arg(long, value_name = "TIME", default_value = "5min", value_parser = crate::durations::seconds_or_number)]
+    db_deadline: Duration,
 }
 
 /// Flags that name an archive.
@@ -99,7 +99,7 @@ impl DbArgs {
     /// The database that the flags or the configuration name, if they name one.
     pub(super) fn database(&self) -> CommandResult<Option<ArchiveDb>> {
         // Reading a whole archive takes longer than the writes that a node's deadline is meant for.
-        let deadline = Duration::from_secs(self.db_deadline);
+        let deadline = self.db_deadline;
         if let Some(config) = self.configured()? {
             return Ok(config.archive.postgres.map(|postgres| ArchiveDb { deadline, ..postgres.database }));
         }

@@ -23,7 +23,7 @@ pub(super) struct InitArgs {
     #[arg(long = "member", value_name = "MEMBER", value_parser = profile::member)]
     members: Vec<InitMember>,
     /// Retry this long (90s, 10m) until all endpoints and members answer; succeed if they are a cluster already
-    #[arg(long, value_name = "DURATION", value_parser = durations::seconds)]
+    #[arg(long, value_name = "TIME", value_parser = durations::seconds)]
     wait: Option<Duration>,
     /// The policy to start with; a cluster that has a policy or keys is left as it is [default: `policy` of the profile]
     #[arg(long, value_name = "FILE")]

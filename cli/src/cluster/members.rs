@@ -23,7 +23,7 @@ struct NewNode {
     #[arg(long, value_name = "TIME", default_value = "2m", value_parser = seconds)]
     catch_up: Duration,
     /// Retry this long (90s, 10m) while it is still starting, or the cluster is unavailable
-    #[arg(long, value_name = "DURATION", value_parser = seconds)]
+    #[arg(long, value_name = "TIME", value_parser = seconds)]
     wait: Option<Duration>,
 }
 

@@ -25,7 +25,7 @@ pub(super) struct StatusArgs {
     #[arg(long)]
     watch: bool,
     /// First wait up to this long (90s, 10m) until every member is ready, as between the restarts of two nodes
-    #[arg(long, value_name = "DURATION", value_parser = durations::seconds, conflicts_with = "watch")]
+    #[arg(long, value_name = "TIME", value_parser = durations::seconds, conflicts_with = "watch")]
     wait: Option<Duration>,
 }
 

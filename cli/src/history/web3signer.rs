@@ -50,8 +50,9 @@ pub(crate) struct DbArgs {
     #[arg(long, requires = "web3signer_db", conflicts_with = "db_ca")]
     db_insecure: bool,
     /// Time limit for reading the whole database
-    #[arg(long, value_name = "SECONDS", default_value_t = 600, requires = "web3signer_db")]
-    db_timeout: u64,
+    #[arg(long, value_name = "TIME", default_value = "10min", requires = "web3signer_db")]
+    #[arg(value_parser = crate::durations::seconds_or_number)]
+    db_timeout: Duration,
 }
 
 impl DbArgs {
@@ -85,7 +86,7 @@ impl DbArgs {
             files::open_private(secret)?;
         }
         let password = self.db_password_file.clone().map_or(PasswordSource::None, PasswordSource::File);
-        Ok(Web3SignerDb { url, password, server, deadline: Duration::from_secs(self.db_timeout) })
+        Ok(Web3SignerDb { url, password, server, deadline: self.db_timeout })
     }
 }
 
@@ -263,7 +264,7 @@ mod tests {
             db_key: None,
             db_password_file: None,
             db_insecure: insecure,
-            db_timeout: 1,
+            db_timeout: Duration::from_secs(1),
         }
     }
 

@@ -61,8 +61,9 @@ pub(super) struct CreateArgs {
     /// Addresses of Prometheus, comma-separated [default: metrics are served on loopback]
     #[arg(long, value_name = "CIDR", value_delimiter = ',')]
     metrics_from: Vec<String>,
-    /// Days for which certificates are valid
-    #[arg(long, value_name = "DAYS", default_value_t = 365, value_parser = clap::value_parser!(u16).range(1..=3650))]
+    /// How long certificates are valid
+    #[arg(long = "valid-for", visible_alias = "days", value_name = "TIME", default_value = "365d")]
+    #[arg(value_parser = crate::durations::days)]
     days: u16,
     /// Write certificate requests for your own CA, instead of CAs and certificates
     #[arg(long, conflicts_with = "days")]

@@ -28,8 +28,8 @@ pub(super) struct RenewArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
     dir: PathBuf,
-    /// Days for which the certificates are valid [default: as at first]
-    #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u16).range(1..=3650))]
+    /// How long the certificates are valid [default: as at first]
+    #[arg(long = "valid-for", visible_alias = "days", value_name = "TIME", value_parser = crate::durations::days)]
     days: Option<u16>,
     /// Also replace the keys of these nodes, clients and administrators, or of the balancer; comma-separated
     #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with_all = ["add_ca", "drop_ca"])]

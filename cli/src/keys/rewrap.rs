@@ -30,9 +30,9 @@ pub(super) struct RewrapArgs {
     /// Create a new data key even if one exists under the sealer's current master key
     #[arg(long)]
     force_new_data_key: bool,
-    /// How many seconds to wait for a member that does not answer or cannot open the new data key
-    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
-    patience: u64,
+    /// How long to wait for a member that does not answer or cannot open the new data key
+    #[arg(long, value_name = "TIME", default_value = "10min", value_parser = crate::durations::seconds_or_number)]
+    patience: Duration,
 }
 
 const EXAMPLES: &str = "Examples:
@@ -90,7 +90,7 @@ pub(super) async fn main(args: &RewrapArgs) -> CommandResult {
 }
 
 async fn rewrap(args: &RewrapArgs, client: &ClusterClient, report: &mut RewrapReport) -> Result<()> {
-    let timeout = Duration::from_secs(args.patience);
+    let timeout = args.patience;
     // A member that is down might not open the new data key, and nobody would notice before its next start.
     let views = wait_for_members(client, timeout, |views| {
         report.remaining = Some(keys_outside(&views[0].1, ""));

@@ -25,7 +25,7 @@ const LEADER_POLL: Duration = Duration::from_millis(250);
 /// A restarted database is back within seconds, and an operator who fixed something should see it within a minute.
 const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
-/// How often the comparison starts again while nothing fails: within the default of `keep-confirmed-hours`.
+/// How often the comparison starts again while nothing fails: within the default of `keep-confirmed`.
 const COMPARISON_INTERVAL: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// After each step the comparison rests this many times as long, so that signing and the database hardly feel it.

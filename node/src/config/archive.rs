@@ -47,23 +47,40 @@ const HOUR: Duration = Duration::from_secs(60 * 60);
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 const URL: &str = "archive.postgres.url";
-const KEEP: &str = "archive.postgres.keep-confirmed-hours";
+const KEEP: &str = "archive.postgres.keep-confirmed";
+const RETENTION: &str = "archive.retention";
 
 impl Resolver<'_> {
     pub(super) fn archive(&mut self) -> ArchiveConfig {
-        let days = |text: &str| u32::try_from(values::number(text, 1)?).ok();
+        // Minutes that were meant as months must not delete the archive.
+        let retention = self.time_span(RETENTION, "days", DAY);
+        self.require(retention.is_none_or(|age| age >= DAY), RETENTION, "must be at least 1d");
+
         let archive = ArchiveConfig {
             outbox_share_percent: self.number_up_to("archive.outbox-share-percent", SHARE_PERCENT_MAX),
-            retention: self.optional("archive.retention-days", days).map(|days| DAY * days),
+            retention,
             retention_bytes: self.optional("archive.retention-bytes", values::bytes),
-            keep_confirmed: HOUR * u32::try_from(self.number::<u64>(KEEP)).unwrap_or(u32::MAX),
+            keep_confirmed: self.time_span(KEEP, "hours", HOUR).unwrap_or_default(),
             postgres: self.postgres(),
         };
-        for key in ["archive.retention-days", "archive.retention-bytes"] {
+        for key in [RETENTION, "archive.retention-days", "archive.retention-bytes"] {
             let what = format!("set beside {URL}: rows leave the nodes when the database has them, after {KEEP}");
             self.require(!(self.is_set(URL) && self.is_set(key)), key, what);
         }
         archive
+    }
+
+    /// A setting that was released as `PATH-UNITS` with a bare number, and is still understood so.
+    fn time_span(&mut self, path: &str, units: &str, unit: Duration) -> Option<Duration> {
+        let former = format!("{path}-{units}");
+        if !self.is_set(&former) {
+            return self.optional(path, values::time_span);
+        }
+
+        self.require(!self.is_set(path), &former, format!("set beside {path}, which replaces it: remove it"));
+        let count = u32::try_from(self.number::<u64>(&former)).unwrap_or(u32::MAX);
+        // Zero days have been reported as wrong already.
+        Some(unit * count).filter(|span| path == KEEP || !span.is_zero())
     }
 
     fn postgres(&mut self) -> Option<PostgresConfig> {

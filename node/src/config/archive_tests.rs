@@ -54,6 +54,7 @@ fn confirmed_records_are_kept_for_two_days_unless_said_otherwise() {
     let kept = |more: &str| with(&format!("postgres: {{{URL}, ca: ca.pem{more}}}")).unwrap().archive.keep_confirmed;
     assert_eq!(kept(""), Duration::from_secs(48 * 3600));
     assert_eq!(kept(", keep-confirmed-hours: 0"), Duration::ZERO);
+    assert_eq!(kept(", keep-confirmed: 3d"), kept(", keep-confirmed-hours: 72"));
 }
 
 const URL: &str = "url: \"postgres://writer@db/archive\"";
@@ -61,6 +62,8 @@ const URL: &str = "url: \"postgres://writer@db/archive\"";
 /// The section, the key that is reported, and a part of the message; `%` stands for a valid URL.
 const MISTAKES: &[(&str, &str, &str)] = &[
     ("outbox-share-percent: 81", "archive.outbox-share-percent", "at most 80"),
+    ("retention: 6m", "archive.retention", "at least 1d"),
+    ("retention: 2d, retention-days: 2", "archive.retention-days", "which replaces it"),
     ("retention-days: 0", "archive.retention-days", "from 1 up"),
     ("retention-bytes: 5", "archive.retention-bytes", "an amount of memory"),
     ("postgres: {ca: ca.pem}", "archive.postgres.ca", "without archive.postgres.url"),

@@ -1,5 +1,7 @@
 //! The forms of configuration values, and how error messages describe them.
 
+use super::values::TIME_UNITS;
+
 /// The networks that are built in.
 pub const NETWORKS: &[&str] = consigner_rules::Network::NAMES;
 
@@ -56,8 +58,10 @@ pub enum Form {
     Word(&'static [&'static str]),
     /// `true` or `false`.
     Switch,
-    /// A time with a unit.
+    /// A time with a unit, for a timer.
     Duration,
+    /// A time with a unit, of any length.
+    TimeSpan,
     /// A date, or seconds since 1970.
     Date,
 }
@@ -114,7 +118,8 @@ impl Form {
                 "a date in UTC, e.g. 2020-12-01T12:00:23Z, or seconds since 1970: a whole number from 1 up".into()
             }
             Self::Switch => "true or false".into(),
-            Self::Duration => "a time with a unit ms, s or min, e.g. 350ms".into(),
+            Self::Duration => format!("a time with a unit {TIME_UNITS}, above zero and up to a day, e.g. 350ms"),
+            Self::TimeSpan => format!("a time with a unit {TIME_UNITS}, e.g. 30d"),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! Parsers for the text of one value.
 
+use consigner_api::ClientPolicy;
 use consigner_net::HostAllowlist;
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -126,17 +127,26 @@ pub fn switch(text: &str) -> Option<bool> {
     }
 }
 
-/// A time with a unit; never zero.
-pub fn duration(text: &str) -> Option<Duration> {
+/// The units of every duration, in settings and flags alike.
+pub const TIME_UNITS: &str = "ms, s, min, h or d";
+
+/// A length of time with one of [`TIME_UNITS`]; `m` is short for `min`.
+pub fn time_span(text: &str) -> Option<Duration> {
     let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
-    let count: u64 = digits.parse().ok()?;
-    let duration = match unit.trim() {
-        "ms" => Duration::from_millis(count),
-        "s" => Duration::from_secs(count),
-        "min" => Duration::from_secs(count.checked_mul(60)?),
+    let unit_ms: u64 = match unit.trim() {
+        "ms" => 1,
+        "s" => 1_000,
+        "m" | "min" => 60_000,
+        "h" => 3_600_000,
+        "d" => 86_400_000,
         _ => return None,
     };
-    (duration > Duration::ZERO && duration <= DURATION_MAX).then_some(duration)
+    digits.parse::<u64>().ok()?.checked_mul(unit_ms).map(Duration::from_millis)
+}
+
+/// A [`time_span`] for a timer: never zero.
+pub fn duration(text: &str) -> Option<Duration> {
+    time_span(text).filter(|duration| !duration.is_zero() && *duration <= DURATION_MAX)
 }
 
 /// No timer of a node is longer than a day; more is a typo, and sums of timers must not overflow.
@@ -158,12 +168,12 @@ pub fn word(text: &str, words: &'static [&'static str]) -> Option<&'static str> 
 
 /// Common names; `*` stands alone.
 pub fn names(texts: &[String]) -> Option<Vec<String>> {
-    if texts == ["*"] || texts == ["@policy"] {
+    if texts == ["*"] || texts == [ClientPolicy::BY_POLICY] {
         return Some(texts.to_vec());
     }
 
     // Beside names, it would be taken for a name, and shut out the clients of the policy.
-    texts.iter().map(|text| common_name(text).filter(|name| name != "@policy")).collect()
+    texts.iter().map(|text| common_name(text).filter(|name| name != ClientPolicy::BY_POLICY)).collect()
 }
 
 /// Any name that a CA may have issued, but without wildcards or invisible characters.

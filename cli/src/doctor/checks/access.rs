@@ -12,7 +12,9 @@ use std::time::{SystemTime, UNIX_EPOCH};
 /// Checks which clients may sign and administer while no policy is applied.
 pub fn clients(api: &ApiConfig, policy: Option<u64>) -> Verdict {
     Verdict::all([("api.clients", &api.clients), ("api.admins", &api.admins)].map(|(key, names)| match policy {
-        _ if *names == ["@policy"] => Verdict::pass(format!("{key}: only the policy grants access")),
+        _ if *names == [consigner_api::ClientPolicy::BY_POLICY] => {
+            Verdict::pass(format!("{key}: only the policy grants access"))
+        }
         _ if *names != ["*"] => Verdict::pass(format!("{key}: {} name(s)", names.len())),
         Some(version @ 1..) => {
             Verdict::pass(format!("{key} is \"*\", but only the policy (version {version}) grants access"))

@@ -44,7 +44,7 @@ pub fn kept(archive: &ArchiveConfig) -> Verdict {
         return Verdict::pass("in this node's own segments, forever");
     }
     Verdict::warn(
-        "records are deleted after archive.retention-days or -bytes, and exist nowhere else",
+        "records are deleted after archive.retention or archive.retention-bytes, and exist nowhere else",
         "set up archive.postgres, copy the segments away, or remove the retention",
     )
 }

@@ -96,7 +96,7 @@ fn bad_input_is_named_and_leaves_nothing() {
         ("--host a --client Node7", "kept for a node"),
         ("--host a --allow 10.0.0.0/33", "10.0.0.0/33"),
         ("--host a --metrics-from prometheus", "--metrics-from"),
-        ("--host a --days 0", "--days"),
+        ("--host a --days 0", "--valid-for"),
         ("--host a --aws-kms alias/a", "--aws-region"),
         ("--host a --vault-transit https://v --vault-key k --vault-token-file none", "none cannot be read"),
     ] {

@@ -280,7 +280,8 @@ pub(super) const ARCHIVE: &[Key] = &[
         "20",
         "Share of the disk that records may fill before the node warns; confirmed records may take half of it.",
     ),
-    optional("retention-days", Id, "Without a database: days for which records are kept; forever if not set."),
+    optional("retention", TimeSpan, "Without a database: how long records are kept; forever if not set."),
+    optional("retention-days", Id, "The former spelling of archive.retention, as a number of days."),
     optional("retention-bytes", Bytes, "Without a database: most disk space for records; unlimited if not set."),
 ];
 
@@ -295,7 +296,12 @@ pub(super) const POSTGRES: &[Key] = &[
     defaulted("insecure-no-tls", Switch, "false", "Whether to connect without TLS, so without verifying the server."),
     defaulted("batch-rows", Id, "5000", "Records at which a batch is written."),
     defaulted("flush-interval", Duration, "2s", "Time after which a smaller batch is written."),
-    defaulted("keep-confirmed-hours", Count, "48", "Hours that nodes keep records, in case the database loses them."),
+    defaulted("keep-confirmed", TimeSpan, "48h", "How long nodes keep records, in case the database loses them."),
+    optional(
+        "keep-confirmed-hours",
+        Count,
+        "The former spelling of archive.postgres.keep-confirmed, as a number of hours.",
+    ),
     defaulted("deadline", Duration, "30s", "Timeout of each call to the database."),
 ];
 
