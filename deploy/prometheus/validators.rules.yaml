@@ -63,5 +63,5 @@ groups:
           description: >-
             The cluster holds keys, and no node has handed out a backup for over a day. If most disks are lost, the keys that
             were imported since the last one must come from their keystores. Run `consigner cluster backup`, and repair the job
-            that should do so daily (docs/OPERATIONS.md#backup).
+            that should do so daily (docs/runbooks/backups.md).
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerbackupold

@@ -2,9 +2,10 @@
 //!
 //! The file is encrypted locally, so the nodes never learn the passphrase. It is read back before success is reported.
 
+use super::backup_dir;
 use super::backup_keys::{MasterKeyArgs, NeededKey, needed_keys};
 use crate::access::AccessArgs;
-use crate::exit::{CommandResult, Exit};
+use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use bytes::Bytes;
 use clap::{Args, Subcommand};
@@ -12,13 +13,14 @@ use consigner_api::client::{ClusterClient, LONG_TIMEOUT};
 use consigner_api::wire::path;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Result};
-use consigner_base::time::format_ms;
+use consigner_base::time::{format_ms, now_ms};
 use consigner_keys::backup::{BackupPassphrase, decrypt, encrypt};
 use consigner_keys::secret_file::{SecretFile, SecretVariant};
 use consigner_node::files;
 use consigner_raft::{BackupSummary, Maxima, read_backup};
 use consigner_rules::State;
 use http::Method;
+use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use zeroize::Zeroizing;
 
@@ -29,9 +31,12 @@ pub(super) struct BackupArgs {
     command: Option<BackupCommand>,
     #[command(flatten)]
     access: AccessArgs,
-    /// File to write; must not exist yet
-    #[arg(long, value_name = "FILE", required = true)]
+    /// File to write, which must not exist yet; or a directory, in which the file is named by the time
+    #[arg(long, value_name = "FILE|DIR", required = true)]
     to: Option<PathBuf>,
+    /// After a good backup into a directory, delete all but this many of the files that were named so
+    #[arg(long, value_name = "COUNT")]
+    keep: Option<NonZeroUsize>,
     /// File with the passphrase, 16 bytes or more, readable only by its owner (chmod 600)
     #[arg(long, value_name = "FILE", required = true)]
     passphrase_file: Option<PathBuf>,
@@ -60,7 +65,8 @@ struct VerifyArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner cluster backup --profile cluster/admin/profile.yaml --to backup.consigner --passphrase-file backup.pass
+  consigner cluster backup --dir cluster --to backup.consigner --passphrase-file backup.pass
+  consigner cluster backup --profile backup --to /var/backups/consigner --keep 30 --passphrase-file backup.pass
   consigner cluster backup verify backup.consigner --passphrase-file backup.pass --key-file cluster/sealing.key
 
 The file holds sealed keys, histories and policy; no key in the clear. To sign with its keys one needs the passphrase and
@@ -76,8 +82,18 @@ pub(super) async fn main(args: &BackupArgs) -> CommandResult {
     }
 
     let (Some(to), Some(passphrase_file)) = (&args.to, &args.passphrase_file) else { return Ok(Exit::Usage) };
-    let (summary, state) = make(&args.access.admin()?, to, passphrase_file).await?;
-    print(to, &summary, &state, false, args.access.json);
+    if args.keep.is_some() && !to.is_dir() {
+        return Err(usage(format!("--keep needs a directory in --to, and {} is none: create it first", to.display())));
+    }
+
+    let file = if to.is_dir() { backup_dir::new_file(to, now_ms()) } else { to.clone() };
+    let (summary, state) = make(&args.access.admin()?, &file, passphrase_file).await?;
+    print(&file, &summary, &state, false, args.access.json);
+
+    // A cluster that was formed anew on empty disks must not push out the backups of the real one.
+    if let Some(keep) = args.keep.filter(|_| summary.keys > 0) {
+        backup_dir::prune(to, &file, keep)?;
+    }
     Ok(Exit::Done)
 }
 

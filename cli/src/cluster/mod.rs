@@ -2,6 +2,7 @@
 
 mod accept_restart;
 mod backup;
+mod backup_dir;
 mod backup_keys;
 mod init;
 mod join_token;

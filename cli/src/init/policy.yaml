@@ -6,5 +6,7 @@ roles:
   # These cannot be undone. Grant the role only for as long as it is needed.
   exits: {keys: all, operations: [VOLUNTARY_EXIT, DEPOSIT]}
   operator: {keys: all, operations: ["admin.*", "keymanager.*", list-keys]}
+  # A backup needs the same right as a change of the members.
+  backup: {keys: all, operations: [admin.cluster]}
   viewer: {operations: [admin.status]}
 clients:

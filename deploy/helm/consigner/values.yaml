@@ -30,6 +30,17 @@ bootstrap:
   # clients: ["*"], there is none, and they may sign everything. A cluster that holds keys is never changed.
   policy: true
 
+# A CronJob that writes encrypted backups to a volume, as the first administrator. Copy them to another site.
+backup:
+  enabled: false
+  schedule: "17 3 * * *"
+  # How many stay on the volume.
+  keep: 30
+  # A Secret of yours with the key `passphrase`, 16 bytes or more. Keep a copy outside of Kubernetes.
+  passphraseSecret: ""
+  # A PersistentVolumeClaim of yours, which outlives the release.
+  claim: ""
+
 # Flags of `consigner cluster restore`, which then fills the empty volume before the node starts. Use a new release with
 # a new clusterId, one replica and no bootstrap, and mount the sources with extraVolumes. Remove this after
 # `consigner cluster resume`: the pod cannot restart with it.
@@ -60,6 +71,7 @@ sealer:
 
 # Common names of the certificates that may sign, and of those that may administrate. The Job is the first administrator.
 # Under a policy, a name that you add later also needs `consigner policy apply --grant NAME=validator`, or `=operator`.
+# With config: {api: {clients: ["@policy"]}} the policy alone admits clients, and a change of `clients` restarts no pod.
 clients: [validator]
 admins: [admin]
 

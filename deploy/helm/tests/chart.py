@@ -18,6 +18,7 @@ REQUIRED = {"clusterId": "00112233445566778899aabbccddeeff", "network": "hoodi",
 KMS = {"keyId": "alias/consigner", "region": "eu-west-1"}
 VAULT = {"address": "https://vault.example:8200", "key": "consigner", "role": "signer", "audience": "vault", "caSecret": "vault"}
 OWN_SECRETS = {"source": "secrets", "secrets": {"peers": ["node-a", "node-b", "node-c"], "api": "server", "admin": "operator"}}
+BACKUP = {"enabled": True, "keep": 1, "passphraseSecret": "backup", "claim": "backups"}
 
 VARIANTS = {
     "defaults": {},
@@ -35,6 +36,7 @@ VARIANTS = {
     "everything": {
         "sealer": {"use": "aws-kms", "awsKms": KMS, **REQUIRED["sealer"]},
         "memberIds": {"1": 1000002},
+        "backup": BACKUP,
         "hosts": ["signer.example", "192.0.2.1", "2001:db8::1"],
         "clients": ["vc-1", "vc-2"],
         "tls": {"certManager": {"pkcs12PasswordSecret": "p12"}},

@@ -37,16 +37,18 @@ def volume_files(volume, rendered, secrets):
 
 
 class Pod:
-    """A pod of the StatefulSet or the Job. Its mounts lie below `root`, and it listens on `address` only."""
+    """A pod of the StatefulSet, the Job or the CronJob. Its mounts lie below `root`, and it listens on `address` only."""
 
     def __init__(self, rendered, kind, name, address, root, secrets):
-        spec = rendered.spec(kind)["template"]["spec"]
+        owner = rendered.spec(kind)
+        spec = (owner["jobTemplate"]["spec"] if kind == "CronJob" else owner)["template"]["spec"]
         [self.container] = spec["containers"]
         self.address = address
         self.root = root
         self.process = None
         volumes = {volume["name"]: volume for volume in spec["volumes"]}
         claims = [claim["metadata"]["name"] for claim in rendered.spec(kind).get("volumeClaimTemplates", [])]
+        claims += [name for name, volume in volumes.items() if "persistentVolumeClaim" in volume]
         for mount in self.container["volumeMounts"]:
             directory = root / mount["mountPath"].lstrip("/")
             directory.mkdir(parents=True, exist_ok=True)

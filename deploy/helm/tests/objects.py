@@ -106,6 +106,8 @@ class Availability(unittest.TestCase):
         self.assertNotEqual(pod({"config": {"log": {"level": "debug"}}}), pod({}))
         peers = [*OWN_SECRETS["secrets"]["peers"], f"{NAME}-peer-3", f"{NAME}-peer-4"]
         grown = OWN_SECRETS | {"secrets": OWN_SECRETS["secrets"] | {"peers": peers}}
+        by_policy = {"config": {"api": {"clients": ["@policy"]}}}
+        self.assertEqual(pod(by_policy | {"clients": ["validator", "teku"]}), pod(by_policy))
         self.assertEqual(pod({"replicas": 5, "tls": grown}), pod({"tls": OWN_SECRETS}))
 
 
@@ -200,3 +202,10 @@ class Security(unittest.TestCase):
             [endpoint] = [word for word in job["spec"]["containers"][0]["args"] if word.startswith("--endpoint")]
             job_port = int(endpoint.rsplit(":", 1)[1])
             self.assertIn({"podSelector": {"matchLabels": job["metadata"]["labels"]}}, admitted[job_port], name)
+
+    def test_the_backup_is_restricted_and_may_call_the_admin_listener(self):
+        rendered = Rendered(VARIANTS["everything"])
+        pod = rendered.spec("CronJob")["jobTemplate"]["spec"]["template"]
+        self.assertEqual(pod["spec"]["containers"][0]["securityContext"], RESTRICTED)
+        [rule] = rendered.all("NetworkPolicy")[f"{NAME}-admin"]["spec"]["ingress"]
+        self.assertIn({"podSelector": {"matchLabels": pod["metadata"]["labels"]}}, rule["from"])

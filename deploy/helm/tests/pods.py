@@ -11,7 +11,7 @@ import unittest
 from pathlib import Path
 
 from certificates import CA, issue, issue_missing
-from chart import DOMAIN, NAME, OWN_SECRETS, VARIANTS, Rendered, variants
+from chart import BACKUP, DOMAIN, NAME, OWN_SECRETS, VARIANTS, Rendered, variants
 from kubelet import BINARY, Pod, wait_for
 
 SERVICE = f"{NAME}.staking.svc"
@@ -157,6 +157,16 @@ class Pods(unittest.TestCase):
         self.assertEqual(self.vote("1"), 200)
         self.assertEqual(self.ask("/admin/v1/cluster/status")[0], 403)
         self.assertEqual(self.sign("VOLUNTARY_EXIT", voluntary_exit={"epoch": "60000", "validator_index": "1"}), 403)
+
+        self.secrets["backup"] = {"passphrase": "a passphrase of this test"}
+        backup = Pod(Rendered(values | {"backup": BACKUP}), "CronJob", "backup", "", self.scratch / "backup", self.secrets)
+        volume = backup.root / "var/lib/consigner-backup"
+        (volume / "backup-2026-01-31T031700Z.consigner").touch()
+        self.succeeds(self.started(backup))
+        [file] = volume.iterdir()
+        keys = ["--passphrase-file", self.file("passphrase", self.secrets["backup"]["passphrase"])]
+        keys += ["--key-file", self.file("sealing.key", self.secrets["sealing"]["sealing.key"])]
+        self.assertIn("opens them", self.administrate("cluster", "backup", "verify", str(file), *keys))
 
         pods[2].kill()
         shutil.rmtree(pods[2].root)

@@ -19,6 +19,11 @@ app.kubernetes.io/component: node
 app.kubernetes.io/component: bootstrap
 {{- end -}}
 
+{{- define "consigner.backupLabels" -}}
+{{ include "consigner.releaseLabels" . }}
+app.kubernetes.io/component: backup
+{{- end -}}
+
 {{/* An object's metadata. Takes (list $ NAME) or (list $ NAME LABELS). */}}
 {{- define "consigner.metadata" -}}
 {{- $ := first . -}}

@@ -32,6 +32,24 @@ securityContext:
   capabilities: {drop: [ALL]}
 {{- end -}}
 
+{{/* The volume with which a Job calls the nodes as the first administrator. */}}
+{{- define "consigner.adminVolume" -}}
+{{- $secrets := include "consigner.secrets" . | fromYaml -}}
+- name: tls
+  projected:
+    defaultMode: 288
+    sources:
+      - secret:
+          name: {{ $secrets.api | quote }}
+          items:
+            - {key: ca.crt, path: ca.crt}
+      - secret:
+          name: {{ $secrets.admin | quote }}
+          items:
+            - {key: tls.crt, path: tls.crt}
+            - {key: tls.key, path: tls.key}
+{{- end -}}
+
 {{- define "consigner.hasVaultFiles" -}}
 {{- with .Values.sealer.vaultTransit }}{{ if and .address (or .role .caSecret) }}true{{ end }}{{ end -}}
 {{- end -}}

@@ -36,6 +36,14 @@
 {{- with .Values.bootstrap.until }}{{ if (toDate "2006-01-02T15:04:05Z07:00" .).IsZero }}
   bootstrap.until is {{ . }}, which is no time in the calendar
 {{- end }}{{ end }}
+{{- if (.Values.backup).enabled }}
+{{- if not .Values.backup.passphraseSecret }}
+  backup.passphraseSecret is not set: name a Secret with the key passphrase
+{{- end }}
+{{- if not .Values.backup.claim }}
+  backup.claim is not set: name the PersistentVolumeClaim that keeps the backups
+{{- end }}
+{{- end }}
 {{- $pods := dict }}
 {{- range until (int .Values.replicas) }}
 {{- $member := include "consigner.member" (list $ .) | fromYaml }}
@@ -131,6 +139,8 @@
   "network" "network" "api.clients" "clients" "api.admins" "admins" "api.advertise-url" "clusterDomain"
   "peer.listen" "listenAddress" "peer.advertise" "clusterDomain"
   "metrics.listen" "listenAddress" "metrics.enabled" "listeners.metrics" "api.listen" "listenAddress" }}
+{{- $api := .Values.config.api }}
+{{- if and (kindIs "map" $api) (eq (toJson $api.clients) `["@policy"]`) }}{{ $_ := unset $owned "api.clients" }}{{ end }}
 {{- range list "admin" "keymanager" "token-door" }}
 {{- $_ := set $owned (print . ".listen") (print "listeners." . ".enabled") }}
 {{- end }}

@@ -4,7 +4,6 @@ replaced. It is no hook, because `helm install --wait` runs hooks only once the 
 */ -}}
 
 {{- define "consigner.bootstrap" -}}
-{{- $secrets := include "consigner.secrets" . | fromYaml -}}
 {{- $policy := include "consigner.policy" . -}}
 backoffLimit: 3
 template:
@@ -45,19 +44,7 @@ template:
     volumes:
       - name: config
         configMap: {name: {{ include "consigner.name" . }}}
-      - name: tls
-        projected:
-          defaultMode: 288
-          sources:
-            - secret:
-                name: {{ $secrets.api | quote }}
-                items:
-                  - {key: ca.crt, path: ca.crt}
-            - secret:
-                name: {{ $secrets.admin | quote }}
-                items:
-                  - {key: tls.crt, path: tls.crt}
-                  - {key: tls.key, path: tls.key}
+      {{- include "consigner.adminVolume" . | nindent 6 }}
 {{- end -}}
 
 {{- $name := print (include "consigner.name" .) "-init" -}}

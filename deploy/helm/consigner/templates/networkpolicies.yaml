@@ -1,11 +1,14 @@
 {{- if .Values.networkPolicy.enabled }}
 {{- $name := include "consigner.name" . }}
 {{- $nodes := dict "podSelector" (dict "matchLabels" (include "consigner.nodeLabels" . | fromYaml)) }}
-{{- $job := dict "podSelector" (dict "matchLabels" (include "consigner.jobLabels" . | fromYaml)) }}
+{{- $jobs := list (dict "podSelector" (dict "matchLabels" (include "consigner.jobLabels" . | fromYaml))) }}
+{{- if (.Values.backup).enabled }}
+{{- $jobs = append $jobs (dict "podSelector" (dict "matchLabels" (include "consigner.backupLabels" . | fromYaml))) }}
+{{- end }}
 {{- $listeners := include "consigner.listeners" . | fromYaml | merge (dict "peer" (dict "port" 9001) "metrics" (dict "port" 9002)) }}
 {{- range $listener, $_ := $listeners }}
 {{- $from := eq $listener "peer" | ternary (list $nodes) (dig $listener "from" list $.Values.listeners) }}
-{{- if eq $listener (include "consigner.adminListener" $) }}{{ $from = append $from $job }}{{ end }}
+{{- if eq $listener (include "consigner.adminListener" $) }}{{ $from = concat $from $jobs }}{{ end }}
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy

@@ -1,0 +1,62 @@
+//! A directory of scheduled backups, which are named by their time.
+
+use consigner_base::error::{Context as _, Result};
+use consigner_base::time::format_ms;
+use std::num::NonZeroUsize;
+use std::path::{Path, PathBuf};
+
+/// Without colons, which `scp` and some file systems do not take.
+fn name(time_ms: u64) -> String {
+    format!("backup-{}.consigner", format_ms(time_ms).replace(':', ""))
+}
+
+fn is_named_by_time(file_name: &str) -> bool {
+    let shape = |text: &str| text.replace(|c: char| c.is_ascii_digit(), "0");
+    shape(file_name) == shape(&name(0))
+}
+
+pub(super) fn new_file(dir: &Path, now_ms: u64) -> PathBuf {
+    dir.join(name(now_ms))
+}
+
+/// Deletes the oldest backups until `keep` are left. The new one stays, even if a wrong clock has given it an early name.
+pub(super) fn prune(dir: &Path, new: &Path, keep: NonZeroUsize) -> Result<()> {
+    let unreadable = || format!("the backup is written, but {} cannot be read", dir.display());
+
+    let mut others = Vec::new();
+    for entry in std::fs::read_dir(dir).with_context(unreadable)? {
+        let entry = entry.with_context(unreadable)?;
+        if is_named_by_time(&entry.file_name().to_string_lossy()) && entry.path() != new {
+            others.push(entry.path());
+        }
+    }
+    others.sort();
+
+    for old in others.iter().rev().skip(keep.get() - 1) {
+        std::fs::remove_file(old)
+            .with_context(|| format!("the backup is written, but {} cannot be deleted", old.display()))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY_MS: u64 = 86_400_000;
+
+    #[test]
+    fn only_the_oldest_scheduled_backups_are_deleted() {
+        let dir = tempfile::tempdir().unwrap();
+        let scheduled = [1, 2, 3, 4].map(|day| new_file(dir.path(), day * DAY_MS));
+        let by_hand = dir.path().join("backup-1970-before-upgrade.consigner");
+        for file in scheduled.iter().chain([&by_hand]) {
+            std::fs::write(file, "").unwrap();
+        }
+
+        prune(dir.path(), &scheduled[0], NonZeroUsize::new(2).unwrap()).unwrap();
+
+        assert_eq!(scheduled.map(|file| file.exists()), [true, false, false, true]);
+        assert!(by_hand.exists());
+    }
+}
