@@ -6,8 +6,8 @@ use consigner_base::{bail, pem, time};
 use consigner_net::tls::CertificateInfo;
 use p12_keystore::{Certificate, KeyStore, KeyStoreEntry, PrivateKey, PrivateKeyChain};
 use rcgen::{
-    BasicConstraints, CertificateParams, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer, KeyPair, KeyUsagePurpose,
-    date_time_ymd,
+    BasicConstraints, CertificateParams, CertificateRevocationListParams, DnType, ExtendedKeyUsagePurpose, IsCa,
+    Issuer, KeyIdMethod, KeyPair, KeyUsagePurpose, RevokedCertParams, date_time_ymd,
 };
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -141,6 +141,7 @@ fn holds_key(certificate: &CertificateInfo, key: &KeyPair) -> bool {
 /// A CA that signs certificates, but no other CA.
 pub struct Authority {
     issuer: Issuer<'static, KeyPair>,
+    key_id: KeyIdMethod,
     until: u64,
 }
 
@@ -149,7 +150,8 @@ impl Authority {
     pub fn create(name: &str, key: Key, validity: Validity) -> Result<(Self, String)> {
         let params = dated(Self::parameters(name)?, validity)?;
         let certificate = params.self_signed(&key.0).with_context(|| format!("certificate for {name}"))?.pem();
-        Ok((Self { issuer: Issuer::new(params, key.0), until: validity.until }, certificate))
+        let key_id = params.key_identifier_method.clone();
+        Ok((Self { issuer: Issuer::new(params, key.0), key_id, until: validity.until }, certificate))
     }
 
     /// An existing CA, whoever made it. The file may hold other certificates too, such as those of its own issuers.
@@ -163,6 +165,7 @@ impl Authority {
         let issuer = Issuer::from_ca_cert_der(&own.der.as_slice().into(), key.0);
         let authority = Self {
             issuer: issuer.with_context(|| format!("{} cannot be used as a CA", cert_file.display()))?,
+            key_id: own.key_id.clone().map_or(KeyIdMethod::Sha256, KeyIdMethod::PreSpecified),
             until: own.not_after.try_into().unwrap_or(0),
         };
         authority.check_issues_for(&own).with_context(|| format!("{} cannot be used as a CA", cert_file.display()))?;
@@ -201,6 +204,28 @@ impl Authority {
         params.is_ca = IsCa::ExplicitNoCa;
         params.use_authority_key_identifier_extension = true;
         Ok(params.signed_by(&key.0, &self.issuer).with_context(|| format!("certificate for {}", subject.name))?.pem())
+    }
+
+    /// A revocation list as PEM. It lasts as long as the CA, since nobody is there to sign a new one every week.
+    pub fn revocation_list(&self, revoked: &[CertificateInfo]) -> Result<String> {
+        let date = |seconds| date_time_ymd(1970, 1, 1) + Duration::from_secs(seconds);
+        let issued = date(time::now_secs().saturating_sub(BACKDATING));
+        let entry = |certificate: &CertificateInfo| RevokedCertParams {
+            serial_number: certificate.serial.clone().into(),
+            revocation_time: issued,
+            reason_code: None,
+            invalidity_date: None,
+        };
+
+        let params = CertificateRevocationListParams {
+            this_update: issued,
+            next_update: date(self.until),
+            crl_number: time::now_ms().into(),
+            issuing_distribution_point: None,
+            revoked_certs: revoked.iter().map(entry).collect(),
+            key_identifier_method: self.key_id.clone(),
+        };
+        Ok(params.signed_by(&self.issuer).context("its certificate needs cRLSign among its key usages")?.pem()?)
     }
 
     fn parameters(name: &str) -> Result<CertificateParams> {

@@ -3,6 +3,7 @@
 use consigner_base::error::{Context as _, Result};
 use consigner_node::config::FILE_BYTES_MAX;
 use consigner_node::files;
+use std::collections::BTreeMap;
 use std::fs::DirBuilder;
 use std::io;
 use std::os::unix::fs::DirBuilderExt as _;
@@ -46,6 +47,21 @@ impl Batch {
         read(&path)
     }
 
+    /// Path and content of the files that a folder will have. Hidden ones belong to other programs.
+    pub fn files_in(&self, folder: &str) -> Result<BTreeMap<PathBuf, Zeroizing<Vec<u8>>>> {
+        let folder = self.path(folder);
+        let names = if folder.exists() { list(&folder)? } else { Vec::new() };
+
+        let mut files = BTreeMap::new();
+        for path in names.iter().filter(|name| !name.starts_with('.')).map(|name| folder.join(name)) {
+            files.insert(path.clone(), read_bytes(&path)?);
+        }
+        for entry in self.created.iter().chain(&self.replaced).filter(|entry| entry.path.parent() == Some(&folder)) {
+            files.insert(entry.path.clone(), entry.content.clone());
+        }
+        Ok(files)
+    }
+
     /// Adds a file that must not exist yet.
     pub fn create(&mut self, file: &str, content: impl AsRef<[u8]>, mode: u32) {
         self.created.push(self.entry(file, content.as_ref(), mode));
@@ -54,6 +70,9 @@ impl Batch {
     /// Adds a file that may exist already. A key is replaced only if the operator has asked for that.
     pub fn replace(&mut self, file: &str, content: impl AsRef<[u8]>, mode: u32) {
         let entry = self.entry(file, content.as_ref(), mode);
+        for earlier in [&mut self.created, &mut self.replaced] {
+            earlier.retain(|earlier| earlier.path != entry.path);
+        }
         if entry.path.exists() { self.replaced.push(entry) } else { self.created.push(entry) }
     }
 

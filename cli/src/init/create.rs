@@ -15,7 +15,7 @@ use consigner_node::config::{NetworkConfig, values};
 use consigner_node::files::{PUBLIC, SECRET};
 use consigner_node::serve::network;
 use consigner_rules::{Network, Root};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io::ErrorKind;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -120,6 +120,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         clients: args.clients.clone(),
         admin: args.admin.clone(),
         further_admins: Vec::new(),
+        limited_roles: BTreeMap::new(),
         retired: BTreeSet::new(),
         has_policy: !args.no_policy,
         balancer: args.balancer.clone(),
@@ -130,6 +131,8 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         days: (!args.requests).then_some(args.days),
         shared_settings: String::new(),
         last_removed_id: 0,
+        master_keys: Vec::new(),
+        has_revocation_lists: false,
     };
     allowlist("--metrics-from", &plan.metrics_from)?;
     // A balancer on a node's machine steps aside, unless it was given a port.

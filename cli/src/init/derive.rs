@@ -2,7 +2,8 @@
 
 use super::batch::{self, Batch};
 use super::plan::{Node, PLAN_FILE, Plan, SEALING_KEY};
-use super::{shared, texts};
+use super::steps::HAND_OUT_SCRIPT;
+use super::{hand_out, revoke, shared, texts};
 use crate::exit::{CommandResult, usage};
 use crate::output;
 use consigner_base::error::{Context as _, Result};
@@ -30,7 +31,7 @@ pub(super) fn add_common_files(plan: &Plan, node: &Node, batch: &mut Batch) -> R
 
 /// Copies the files in `shared/` of a directory to each node's folder. The copy of a master key is never replaced.
 pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> CommandResult<()> {
-    let master_keys = shared::master_key_files(plan)?;
+    let master_keys = [shared::master_key_files(plan)?, plan.master_keys.clone()].concat();
 
     for file in shared::files(dir)? {
         let content = batch::read_bytes(&dir.join(&file))?;
@@ -75,6 +76,8 @@ pub(super) fn refresh(old: Option<&Plan>, plan: &Plan, batch: &mut Batch) -> Com
         batch.replace(&format!("{}/install.sh", node.name()), include_str!("install.sh"), SCRIPT_MODE);
     }
 
+    revoke::copy_lists(plan, batch)?;
+
     // Last, so that an interrupted run still knows which texts were not edited.
     batch.replace(PLAN_FILE, plan.to_json()?, PUBLIC);
     Ok(edited)
@@ -93,6 +96,7 @@ pub(super) fn derived_texts(plan: &Plan, batch: &Batch) -> Result<BTreeMap<Strin
         derived.insert(texts::POLICY_FILE.to_owned(), texts::policy(plan));
     }
     derived.insert(texts::HAPROXY_FILE.to_owned(), texts::haproxy(plan, batch.dir()));
+    derived.extend(hand_out::script(plan).map(|script| (HAND_OUT_SCRIPT.to_owned(), script)));
     Ok(derived)
 }
 

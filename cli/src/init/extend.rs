@@ -4,9 +4,9 @@ use super::batch::Batch;
 use super::certificates::{Issuers, enroll};
 use super::holder::Holder;
 use super::host::Host;
-use super::plan::{Node, Plan, holder_name};
+use super::plan::{Node, OPERATOR, Plan, holder_name};
 use super::steps::Steps;
-use super::{derive, shared};
+use super::{derive, revoke, shared};
 use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
 use consigner_net::IpAllowlist;
@@ -24,7 +24,9 @@ pub(super) struct ClientArgs {
 }
 
 #[derive(Debug, Args)]
-#[command(after_help = "Example:\n  consigner init admin --dir cluster admin-2")]
+#[command(after_help = "Examples:
+  consigner init admin --dir cluster admin-2
+  consigner init admin --dir cluster wall-screen --role viewer")]
 pub(super) struct AdminArgs {
     /// Directory that `consigner init` wrote
     #[arg(long, value_name = "DIR")]
@@ -32,6 +34,9 @@ pub(super) struct AdminArgs {
     /// Name of the administrator, the common name of the certificate
     #[arg(value_name = "NAME", value_parser = holder_name)]
     name: String,
+    /// The role that you will grant it, such as viewer or backup; --dir acts only as an operator
+    #[arg(long, value_name = "ROLE", default_value = OPERATOR, value_parser = holder_name)]
+    role: String,
 }
 
 #[derive(Debug, Args)]
@@ -66,10 +71,18 @@ pub(super) fn client(ClientArgs { dir, name }: &ClientArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
-pub(super) fn admin(AdminArgs { dir, name }: &AdminArgs) -> CommandResult {
+pub(super) fn admin(AdminArgs { dir, name, role }: &AdminArgs) -> CommandResult {
     let (old, _lock) = Plan::open(dir)?;
     let mut plan = old.clone();
     plan.further_admins.push(name.clone());
+    if role != OPERATOR {
+        if !shared::admits_by_policy(&plan) {
+            return Err(usage(
+                "--role needs a policy; without one every administrator may do everything, so leave it out",
+            ));
+        }
+        plan.limited_roles.insert(name.clone(), role.clone());
+    }
 
     let holders = [Holder::admin(&plan, name)];
     let batch = enrolled(&plan, dir, &holders)?;
@@ -92,6 +105,7 @@ pub(super) fn node(args: &NodeArgs) -> CommandResult {
 
     let holders = Holder::of_node(&plan, &node);
     let mut batch = enrolled(&plan, dir, &holders)?;
+    revoke::remember(&Holder::gone(&old, &plan), &mut batch);
     derive::add_common_files(&plan, &node, &mut batch)?;
     derive::add_shared_files(&plan, dir, &mut batch)?;
     finish(&old, &plan, dir, &holders, batch)?.join(&node, args.replaces, outside);

@@ -3,6 +3,10 @@
 use super::plan::{BALANCER_NAME, Node, Plan};
 use consigner_node::certs::{Subject, Usage};
 
+/// The revocation lists of the clients' and administrators' CAs, and of the nodes', in `ca` and in each node's `tls`.
+pub(super) const API_CRL: &str = "api-crl.pem";
+pub(super) const PEER_CRL: &str = "peer-crl.pem";
+
 /// Each group has a CA of its own, so that no certificate opens another group's listener.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum)]
 pub(super) enum Ca {
@@ -68,6 +72,12 @@ impl Holder {
         let clients = plan.active_clients().map(|name| Self::client(name));
         let admins = plan.active_admins().map(|name| Self::admin(plan, name));
         nodes.chain(clients).chain(admins).chain([Self::balancer()]).collect()
+    }
+
+    /// Those of the old plan that the new one lacks.
+    pub fn gone(old: &Plan, new: &Plan) -> Vec<Self> {
+        let staying = Self::all(new);
+        Self::all(old).into_iter().filter(|holder| !staying.iter().any(|other| other.stem == holder.stem)).collect()
     }
 
     /// The API and the peer listener have a key each, and only the second can call other nodes.

@@ -10,19 +10,24 @@ mod certificates;
 mod create;
 mod derive;
 mod extend;
+mod hand_out;
 mod holder;
 mod host;
+mod master_key;
 mod plan;
 mod renew;
 mod replace_ca;
 mod restore;
+mod revoke;
 mod shared;
 mod steps;
 mod texts;
 mod update;
 
-use crate::exit::CommandResult;
+use crate::exit::{CommandResult, blocking};
 use clap::{Args, Subcommand};
+use plan::{PLAN_FILE, Plan};
+use std::path::{Path, PathBuf};
 
 /// `consigner init`.
 #[derive(Debug, Args)]
@@ -54,10 +59,21 @@ enum InitCommand {
     Admin(extend::AdminArgs),
     /// Write the folder of a further node, or of one that replaces another
     Node(extend::NodeArgs),
-    /// Derive the folders anew after a change of shared.yaml, or take out nodes, clients or administrators
+    /// Derive the folders anew from shared.yaml; take out nodes or callers, revoke certificates, change the master key
     Update(update::UpdateArgs),
     /// Write the directory of a cluster that is restored from a backup of this one
     Restore(restore::RestoreArgs),
+}
+
+/// Whether `consigner init` wrote this directory.
+pub(crate) fn wrote(dir: &Path) -> bool {
+    dir.join(PLAN_FILE).exists()
+}
+
+/// The profile of the directory's first operator that is not retired.
+pub(crate) fn admin_profile(dir: &Path) -> CommandResult<PathBuf> {
+    let plan = Plan::read(dir)?;
+    Ok(dir.join(texts::profile_file(&plan, plan.first_admin())))
 }
 
 /// Runs the command.
@@ -71,7 +87,7 @@ pub fn main(args: &InitArgs) -> CommandResult {
         Some(InitCommand::Client(args)) => extend::client(args),
         Some(InitCommand::Admin(args)) => extend::admin(args),
         Some(InitCommand::Node(args)) => extend::node(args),
-        Some(InitCommand::Update(args)) => update::main(args),
+        Some(InitCommand::Update(args)) => blocking(update::main(args)),
         Some(InitCommand::Restore(args)) => restore::main(args),
     }
 }

@@ -1,10 +1,10 @@
 //! What `consigner init` was told. Every text and certificate follows from it; it holds no secret.
 
 use super::host::{Host, NODE_PORTS};
-use crate::exit::{CommandResult, failed, usage};
+use crate::exit::{CommandError, CommandResult, failed, usage};
 use consigner_node::config::{FILE_BYTES_MAX, values};
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
 use std::net::IpAddr;
 use std::path::Path;
@@ -14,6 +14,9 @@ pub(super) const PLAN_FILE: &str = "plan.json";
 
 /// Common name of the balancer's health checks.
 pub(super) const BALANCER_NAME: &str = "balancer";
+
+/// The role of the first policy that may do everything but sign.
+pub(super) const OPERATOR: &str = "operator";
 
 /// Files that all nodes have alike. The directory keeps the originals, for further nodes.
 pub(super) const SEALING_KEY: &str = "sealing.key";
@@ -35,6 +38,9 @@ pub(super) struct Plan {
     /// Those that `init admin` has added.
     #[serde(default)]
     pub further_admins: Vec<String>,
+    /// The roles of those that are no [`OPERATOR`].
+    #[serde(default)]
+    pub limited_roles: BTreeMap<String, String>,
     /// Clients and administrators that were shut out. Their certificates may still be valid, so the names stay taken.
     #[serde(default)]
     pub retired: BTreeSet<String>,
@@ -57,6 +63,12 @@ pub(super) struct Plan {
     /// The highest id among the nodes that were removed.
     #[serde(default)]
     pub last_removed_id: u64,
+    /// The key files of the local sealer, the one in use first. Empty while [`SEALING_KEY`] has been the only one.
+    #[serde(default)]
+    pub master_keys: Vec<String>,
+    /// Whether a certificate has ever been revoked.
+    #[serde(default)]
+    pub has_revocation_lists: bool,
 }
 
 #[derive(Debug, Clone, Serialize, Deserialize)]
@@ -87,15 +99,17 @@ impl Node {
 impl Plan {
     /// Reads the plan, and keeps other runs out of the directory until the returned lock is dropped.
     pub fn open(dir: &Path) -> CommandResult<(Self, File)> {
-        let file = dir.join(PLAN_FILE);
-        let unreadable = |why| {
-            usage(format!("{} cannot be read: {why}. Name the directory that `consigner init` wrote", file.display()))
-        };
-        let lock = File::open(dir).map_err(unreadable)?;
+        let lock = File::open(dir).map_err(|why| unreadable(dir, &why))?;
         lock.try_lock().map_err(|why| failed(format!("{} is in use by another command: {why}", dir.display())))?;
-        let text = consigner_base::text::read(&file, FILE_BYTES_MAX).map_err(unreadable)?;
-        let damaged = |why| usage(format!("{} is damaged: {why}. Take it from a backup", file.display()));
-        Ok((serde_json::from_str(&text).map_err(damaged)?, lock))
+        Ok((Self::read(dir)?, lock))
+    }
+
+    /// Reads the plan for a command that changes nothing.
+    pub fn read(dir: &Path) -> CommandResult<Self> {
+        let file = dir.join(PLAN_FILE);
+        let text = consigner_base::text::read(&file, FILE_BYTES_MAX).map_err(|why| unreadable(dir, &why))?;
+        serde_json::from_str(&text)
+            .map_err(|why| usage(format!("{} is damaged: {why}. Take it from a backup", file.display())))
     }
 
     /// The content of [`PLAN_FILE`].
@@ -160,14 +174,27 @@ impl Plan {
         [&self.admin].into_iter().chain(&self.further_admins).filter(|name| !self.retired.contains(*name))
     }
 
-    /// The administrator whose profile the printed commands use.
-    pub fn first_admin(&self) -> &String {
-        self.active_admins().next().unwrap_or(&self.admin)
+    pub fn role_of_admin(&self, name: &str) -> &str {
+        self.limited_roles.get(name).map_or(OPERATOR, String::as_str)
     }
 
-    /// Whether the nodes leave it to the policy who may sign.
-    pub fn admits_by_policy(&self) -> bool {
-        self.has_policy || self.shared_settings.contains("@policy")
+    pub fn active_operators(&self) -> impl Iterator<Item = &String> {
+        self.active_admins().filter(|name| self.role_of_admin(name) == OPERATOR)
+    }
+
+    /// The administrator whose profile `--dir` and the printed commands use.
+    pub fn first_admin(&self) -> &String {
+        self.active_operators().next().unwrap_or(&self.admin)
+    }
+
+    /// The key files of the local sealer, the one in use first.
+    pub fn master_key_files(&self) -> Vec<String> {
+        if self.master_keys.is_empty() { vec![SEALING_KEY.to_owned()] } else { self.master_keys.clone() }
+    }
+
+    /// Whether some nodes share a machine, and are started by hand.
+    pub fn is_trial(&self) -> bool {
+        self.nodes.iter().any(|node| node.runs_in_folder)
     }
 
     /// The folder with an administrator's certificate and profile.
@@ -203,6 +230,13 @@ impl Plan {
         ];
         files.into_iter().filter_map(|(file, is_used)| is_used.then_some(file)).collect()
     }
+}
+
+fn unreadable(dir: &Path, why: &std::io::Error) -> CommandError {
+    usage(format!(
+        "{} cannot be read: {why}. Name the directory that `consigner init` wrote",
+        dir.join(PLAN_FILE).display()
+    ))
 }
 
 /// Parses the name of a client or an administrator, which also names a folder.

@@ -4,8 +4,8 @@ use super::batch::Batch;
 use super::certificates::{Issuers, place, read_certificates, replace_key};
 use super::holder::{Ca, Holder};
 use super::plan::Plan;
-use super::replace_ca;
 use super::steps::Steps;
+use super::{hand_out, replace_ca, revoke};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
@@ -21,8 +21,9 @@ use std::path::PathBuf;
   consigner init renew --dir cluster --new-key node2,teku
   consigner init renew --dir cluster --add-ca nodes
 
-The old certificates stay valid until they end, also those of a replaced key. Running nodes load the new files without a
-restart. To replace a CA, run --add-ca, --switch-ca and --drop-ca in this order, and hand out the folders after each.
+The old certificates stay valid until they end, or `init update --revoke` revokes those of a replaced key. Running nodes
+load the new files without a restart. To replace a CA, run --add-ca, --switch-ca and --drop-ca in this order, and the
+directory's hand-out.sh after each.
 Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (a key is missing).")]
 pub(super) struct RenewArgs {
     /// Directory that `consigner init` wrote
@@ -69,25 +70,49 @@ pub(super) fn renew(args: &RenewArgs) -> CommandResult {
         )));
     };
 
-    if let Some(ca) = args.add_ca {
+    let ca_step = args.ca_step();
+    if let Some(step) = &ca_step {
+        hand_out::check_none_pending(dir, step)?;
+    }
+    hand_out::add_script_if_missing(&plan, dir)?;
+
+    let exit = if let Some(ca) = args.add_ca {
         replace_ca::add(&plan, ca, dir)?;
         steps.added_ca(ca);
-        return Ok(Exit::Done);
-    }
-    if let Some(ca) = args.drop_ca {
+        Exit::Done
+    } else if let Some(ca) = args.drop_ca {
         replace_ca::drop(&plan, ca, dir)?;
         steps.dropped_ca(ca);
-        return Ok(Exit::Done);
-    }
+        Exit::Done
+    } else {
+        renew_certificates(args, &steps, args.days.unwrap_or(first_days))?
+    };
 
-    let mut holders = Holder::all(&plan);
+    // The old keys must not be revoked before the hosts have the new ones.
+    let new_keys = (!args.new_key.is_empty() && !dir.join(hand_out::PENDING).exists()).then(|| "--new-key".to_owned());
+    if let Some(step) = ca_step.or(new_keys) {
+        hand_out::note_pending(&plan, dir, &step)?;
+    }
+    Ok(exit)
+}
+
+impl RenewArgs {
+    /// The step of replacing a CA, as it was typed.
+    fn ca_step(&self) -> Option<String> {
+        let steps = [("--add-ca", self.add_ca), ("--switch-ca", self.switch_ca), ("--drop-ca", self.drop_ca)];
+        steps.into_iter().find_map(|(flag, ca)| Some(format!("{flag} {}", ca?.name())))
+    }
+}
+
+fn renew_certificates(args: &RenewArgs, steps: &Steps<'_>, days: u16) -> CommandResult {
+    let mut holders = Holder::all(steps.plan);
     holders.retain(|holder| args.switch_ca.is_none_or(|ca| holder.issuer == ca));
     check_names(&holders, &args.new_key)?;
     if let Some(ca) = args.switch_ca {
-        replace_ca::switch(&plan, ca, dir)?;
+        replace_ca::switch(steps.plan, ca, steps.dir)?;
     }
 
-    let failures = reissue(&steps, &holders, args.days.unwrap_or(first_days), &args.new_key)?;
+    let failures = reissue(steps, &holders, days, &args.new_key)?;
     if let Some(ca) = args.switch_ca.filter(|_| failures == 0) {
         steps.switched_ca(ca);
     }
@@ -107,6 +132,8 @@ fn reissue(steps: &Steps<'_>, holders: &[Holder], days: u16, new_keys: &[String]
     let mut batch = Batch::new(steps.dir);
     let issuers = Issuers::open(holders, days, &batch)?;
     issuers.warn_if_distrusted(holders, &batch);
+    revoke::remember(holders, &mut batch);
+    revoke::sign_lists(steps.plan, &mut batch)?;
 
     let done = for_each(holders, |holder| {
         if new_keys.iter().any(|name| holder.is_called(name)) {
@@ -122,7 +149,7 @@ fn reissue(steps: &Steps<'_>, holders: &[Holder], days: u16, new_keys: &[String]
     }
     if !new_keys.is_empty() {
         output::complain(
-            "warning: the certificates of the old keys stay valid until they end, or their CA is dropped. If a key has leaked, follow \
+            "warning: the certificates of the old keys stay valid until they end or are revoked. If a key has leaked, follow \
              docs/runbooks/clients-and-administrators.md#a-key-has-leaked",
         );
     }

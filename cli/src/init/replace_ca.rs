@@ -13,12 +13,14 @@ use super::batch::Batch;
 use super::certificates::{ca_name, create_authority, first_to_distrust, random_hex, trusted_certificates};
 use super::holder::{Ca, Holder};
 use super::plan::Plan;
+use super::revoke;
 use crate::exit::{CommandError, CommandResult, usage};
 use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::time;
 use consigner_net::tls::{Side, verify_chain};
 use consigner_node::certs::{Authority, Usage};
 use consigner_node::files::PUBLIC;
+use std::fs::File;
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -70,7 +72,11 @@ pub(super) fn switch(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
         }
         rename(&next, &current)?;
     }
-    Ok(())
+
+    // Otherwise a power cut could bring the old CA back after the new one's certificates are written.
+    let folder = dir.join("ca");
+    let synced = File::open(&folder).and_then(|folder| folder.sync_all());
+    Ok(synced.with_context(|| format!("{} cannot be written", folder.display()))?)
 }
 
 /// Deletes the previous CA, and has the folders trust only the current one.
@@ -120,6 +126,7 @@ fn write_trust(plan: &Plan, ca: Ca, dir: &Path) -> Result<()> {
     for copy in Holder::all(plan).iter().filter_map(|holder| holder.copy_of(ca)) {
         batch.replace(copy, &certificates, PUBLIC);
     }
+    revoke::sign_lists(plan, &mut batch)?;
     batch.write()
 }
 

@@ -9,7 +9,7 @@ use super::create::check_empty;
 use super::holder::Holder;
 use super::plan::Plan;
 use super::steps::Steps;
-use super::{derive, shared};
+use super::{derive, hand_out, revoke, shared};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
@@ -82,11 +82,13 @@ fn kept_files(plan: &Plan, source: &Batch) -> Result<BTreeSet<String>> {
     files.extend(Holder::all(plan).iter().flat_map(Holder::files));
     files.extend(shared::files(source.dir())?);
 
-    for folder in ["ca", "requests"].into_iter().filter(|folder| source.path(folder).exists()) {
+    for folder in
+        ["ca", revoke::REPLACED, revoke::REVOKED, "requests"].into_iter().filter(|folder| source.path(folder).exists())
+    {
         files.extend(batch::list(&source.path(folder))?.into_iter().map(|name| format!("{folder}/{name}")));
     }
 
-    files.retain(|file| source.path(file).is_file());
+    files.retain(|file| file != hand_out::PENDING && source.path(file).is_file());
     Ok(files)
 }
 

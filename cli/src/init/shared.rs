@@ -4,14 +4,15 @@ use super::batch;
 use super::plan::{Node, Plan};
 use super::texts;
 use crate::exit::{CommandResult, usage};
+use consigner_api::ClientPolicy;
 use consigner_base::error::{Context as _, Result};
 use consigner_node::config::tree::{Tree, Value};
-use consigner_node::config::{self, ConfigError, Problem};
+use consigner_node::config::{self, ConfigError, Problem, Settings};
 use consigner_rules::yaml::YamlError;
 use std::path::Path;
 
 pub(super) const SETTINGS_FILE: &str = "shared.yaml";
-const FOLDER: &str = "shared";
+pub(super) const FOLDER: &str = "shared";
 
 /// The balancer, the profiles and the certificates are derived from the same values, and would no longer fit.
 const DERIVED_SETTINGS: [&str; 11] = [
@@ -83,9 +84,24 @@ fn forget_lines(tree: &mut Tree) {
     }
 }
 
+fn settings(plan: &Plan) -> Result<Settings> {
+    Ok(config::settings_in(Path::new(SETTINGS_FILE), parse(&plan.shared_settings)?))
+}
+
+/// Whether the nodes leave it to the policy who may sign.
+pub(super) fn admits_by_policy(plan: &Plan) -> bool {
+    plan.has_policy || settings(plan).is_ok_and(|settings| settings.texts("api.clients") == [ClientPolicy::BY_POLICY])
+}
+
+/// Whether the shared settings override one of these.
+pub(super) fn sets_any(plan: &Plan, keys: &[&str]) -> Result<bool> {
+    let settings = settings(plan)?;
+    Ok(keys.iter().any(|key| settings.is_set(key)))
+}
+
 /// The files that the shared settings name as master keys.
 pub(super) fn master_key_files(plan: &Plan) -> Result<Vec<String>> {
-    let settings = config::settings_in(Path::new(SETTINGS_FILE), parse(&plan.shared_settings)?);
+    let settings = settings(plan)?;
     let keys = ["key-file", "previous-key-files", "passphrase-file", "previous-passphrase-files"];
     Ok(keys.iter().flat_map(|key| settings.texts(&format!("keys.sealer.local.{key}"))).collect())
 }

@@ -2,11 +2,14 @@
 
 use super::holder::{Ca, Holder};
 use super::plan::{Node, Plan, SEALING_KEY, Sealer};
-use super::shared::SETTINGS_FILE;
+use super::shared::{self, SETTINGS_FILE};
 use super::texts::{HAPROXY_FILE, config_file, profile_file, uses_ipv6, word};
 use crate::output;
 use std::net::IpAddr;
 use std::path::Path;
+
+/// The script that runs the steps which hand out files.
+pub(super) const HAND_OUT_SCRIPT: &str = "hand-out.sh";
 
 pub(super) struct Steps<'a> {
     pub plan: &'a Plan,
@@ -32,6 +35,7 @@ impl Steps<'_> {
         rows.push(row("admin", "the administrator's profile; identity.p12 is for a browser"));
         rows.push(row("haproxy", "/etc/haproxy of the balancer"));
         rows.push(row(SETTINGS_FILE, "your own settings for all nodes"));
+        rows.extend((!plan.is_trial()).then(|| row(HAND_OUT_SCRIPT, "copies later changes to the hosts")));
         rows.extend(until.as_ref().map(|_| row("ca", "the CAs' keys; they belong on no node")));
         if matches!(plan.sealer, Sealer::Local) {
             rows.push(row(SEALING_KEY, "back it up: without it no validator key and no backup opens"));
@@ -52,7 +56,7 @@ impl Steps<'_> {
         if let Some(until) = until {
             output::line(&format!("Certificates end at {until}; `{}` renews them.", self.renew_command()));
         }
-        if plan.nodes.iter().any(|node| node.runs_in_folder) {
+        if plan.is_trial() {
             output::complain("warning: nodes that share a machine fail together, so this cluster is only a trial");
         }
     }
@@ -104,11 +108,19 @@ impl Steps<'_> {
         let is_affected = |group: Ca| holders.iter().any(|holder| holder.issuer == group);
 
         if is_affected(Ca::Nodes) {
-            let copies = self.plan.nodes.iter().filter(|node| !node.runs_in_folder).map(|node| self.copy_tls(node));
-            step("Running nodes load the new files without a restart, once these are in their folder tls.", copies);
+            step(
+                "Running nodes load the new files without a restart, once these are in their folder tls.",
+                self.tls_commands(),
+            );
         }
         if is_affected(Ca::Clients) {
-            self.update_balancer("Reload HAProxy", "haproxy/consigner", "/etc/haproxy/", "reload");
+            self.update_balancer("Reload HAProxy", self.balancer_tls_commands());
+        }
+        if is_affected(Ca::Nodes) || is_affected(Ca::Clients) {
+            self.offer_script("");
+        }
+
+        if is_affected(Ca::Clients) {
             step(&format!("Give each validator client its folder in {} again.", self.path("clients")), []);
         }
         if is_affected(Ca::Admins) {
@@ -116,6 +128,39 @@ impl Steps<'_> {
                 self.plan.active_admins().map(|name| self.path(&self.plan.admin_folder(name))).collect();
             step(&format!("Replace the copies of {}, in browsers too.", folders.join(", ")), []);
         }
+    }
+
+    fn offer_script(&self, flags: &str) {
+        if !self.plan.is_trial() {
+            step("This script runs those commands:", [format!("sh {}{flags}", self.path(HAND_OUT_SCRIPT))]);
+        }
+    }
+
+    pub fn tls_commands(&self) -> Vec<String> {
+        self.plan.nodes.iter().filter(|node| !node.runs_in_folder).map(|node| self.copy_tls(node)).collect()
+    }
+
+    pub fn balancer_tls_commands(&self) -> Vec<String> {
+        self.balancer_commands("haproxy/consigner", "/etc/haproxy/", "reload")
+    }
+
+    pub fn hand_out_revocation_lists(&self) {
+        step(
+            "Running nodes refuse the certificates within seconds, once the lists are in their folder tls.",
+            self.tls_commands(),
+        );
+        self.offer_script("");
+    }
+
+    pub fn move_to_new_master_key(&self) {
+        let dir = word(&self.dir.to_string_lossy());
+        step(
+            "Put a copy of this directory, with the new key, into your safe. Then move the validator keys under the new key:",
+            [
+                format!("consigner keys rewrap {}", self.profile()),
+                format!("consigner init update --dir {dir} --drop-old-master-keys"),
+            ],
+        );
     }
 
     /// Overwrites the files in place, so that they keep the owner and mode that `install.sh` gave them.
@@ -163,13 +208,13 @@ impl Steps<'_> {
     }
 
     pub fn admit_admin(&self, name: &str) {
-        self.admit(name, &self.plan.admin_folder(name), "operator", "api.admins");
+        self.admit(name, &self.plan.admin_folder(name), self.plan.role_of_admin(name), "api.admins");
     }
 
     fn admit(&self, name: &str, folder: &str, role: &str, setting: &str) {
         output::line(&format!("Wrote {}.", self.path(folder)));
 
-        if self.plan.admits_by_policy() {
+        if shared::admits_by_policy(self.plan) {
             let command = format!("consigner policy apply {} --grant {name}={role}", self.profile());
             return step("If the cluster is formed already, give it this role or another one:", [command]);
         }
@@ -236,13 +281,16 @@ impl Steps<'_> {
 
     pub fn restart_nodes(&self) {
         output::line("The folders are up to date.");
-        let mut commands: Vec<String> = self.plan.nodes.iter().flat_map(|node| self.restart(node)).collect();
-        commands.push(self.wait_for_members());
         step(
             "Give each node its folder and restart it. Stop at the first command that fails. If a node is not ready because\n\
              of its present settings, begin with that one, and leave out the wait before it.",
-            commands,
+            self.restart_commands(),
         );
+        self.offer_script(" --restart");
+    }
+
+    pub fn restart_commands(&self) -> Vec<String> {
+        self.plan.nodes.iter().flat_map(|node| self.restart(node)).chain([self.wait_for_members()]).collect()
     }
 
     /// Restarts a node with its new files, once the others can do without it.
@@ -326,24 +374,28 @@ impl Steps<'_> {
     }
 
     fn start_balancer(&self, sentence: &str, verb: &str) {
-        self.update_balancer(sentence, "haproxy", "/etc/", verb);
+        self.update_balancer(sentence, self.balancer_commands("haproxy", "/etc/", verb));
     }
 
-    fn update_balancer(&self, sentence: &str, folder: &str, target: &str, verb: &str) {
-        let balancer = &self.plan.balancer;
-        let folder = self.path(folder);
+    fn update_balancer(&self, sentence: &str, commands: Vec<String>) {
         if self.plan.nodes.iter().all(|node| node.runs_in_folder) {
             step("Start HAProxy, or end it and start it again:", [format!("haproxy -f {} &", self.path(HAPROXY_FILE))]);
-        } else if balancer.is_loopback() {
-            let commands = [format!("sudo cp -r {folder} {target}"), format!("sudo systemctl {verb} haproxy")];
+        } else if self.plan.balancer.is_loopback() {
             step(&format!("{sentence} (on each validator client's machine):"), commands);
         } else {
-            let target = word(&format!("root@{}:{target}", balancer.bracketed()));
-            step(
-                &format!("{sentence}:"),
-                [format!("scp -r {folder} {target}"), format!("ssh root@{} systemctl {verb} haproxy", balancer.name)],
-            );
+            step(&format!("{sentence}:"), commands);
         }
+    }
+
+    fn balancer_commands(&self, folder: &str, target: &str, verb: &str) -> Vec<String> {
+        let balancer = &self.plan.balancer;
+        let folder = self.path(folder);
+        if balancer.is_loopback() {
+            return vec![format!("sudo cp -r {folder} {target}"), format!("sudo systemctl {verb} haproxy")];
+        }
+
+        let target = word(&format!("root@{}:{target}", balancer.bracketed()));
+        vec![format!("scp -r {folder} {target}"), format!("ssh root@{} systemctl {verb} haproxy", balancer.name)]
     }
 
     fn profile(&self) -> String {

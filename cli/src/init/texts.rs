@@ -1,7 +1,8 @@
 //! The text files that follow from a plan: each node's configuration, the balancer's file, profiles and the first policy.
 
-use super::holder::api_name;
+use super::holder::{API_CRL, PEER_CRL, api_name};
 use super::plan::{Node, Plan, SEALING_KEY, Sealer, VAULT_CA, VAULT_TOKEN};
+use consigner_api::ClientPolicy;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
@@ -38,8 +39,12 @@ pub(super) fn config(plan: &Plan, node: &Node) -> String {
     } else {
         "/var/lib/consigner  # on a local disk; never copy or restore it"
     };
+    let crl = |file: &str| if plan.has_revocation_lists { format!(", crl: [tls/{file}]") } else { String::new() };
     let (clients, admins) = if plan.has_policy {
-        ("[\"@policy\"]  # the cluster's policy says who may sign".to_owned(), vec![plan.first_admin()])
+        (
+            format!("{}  # the cluster's policy says who may sign", list(&[ClientPolicy::BY_POLICY])),
+            vec![plan.first_admin()],
+        )
     } else {
         (
             format!("{}  # the common names that may sign", list(&Vec::from_iter(plan.active_clients()))),
@@ -63,12 +68,12 @@ api:  # for validator clients and administrators
   clients: {clients}
   admins: {admins}  # may do everything, until a policy is applied
   follower-requests: forward  # a redirect would bypass the balancer
-  tls: {{cert: tls/{name}-api.pem, key: tls/{name}-api.key, client-ca: tls/clients-ca.pem, admin-ca: tls/admins-ca.pem}}
+  tls: {{cert: tls/{name}-api.pem, key: tls/{name}-api.key, {callers}}}
 peer:  # for the other nodes
   listen: {peer_listen}
   advertise: {peer_addr}
   ip-allowlist: {allow}
-  tls: {{cert: tls/{name}-peer.pem, key: tls/{name}-peer.key, ca: tls/nodes-ca.pem}}
+  tls: {{cert: tls/{name}-peer.pem, key: tls/{name}-peer.key, ca: tls/nodes-ca.pem{peer_crl}}}
 metrics: {metrics}
 limits: {{identity: {{per-second: 5000, burst: 50000}}}}  # stops a client that runs wild
 keys:
@@ -88,7 +93,9 @@ keys:
         peer_listen = quoted(listen(1)),
         peer_addr = quoted(host.peer_addr()),
         metrics = metrics(plan, node, listen(2)),
-        sealer = sealer(&plan.sealer),
+        callers = "client-ca: tls/clients-ca.pem, admin-ca: tls/admins-ca.pem".to_owned() + &crl(API_CRL),
+        peer_crl = crl(PEER_CRL),
+        sealer = sealer(plan),
     )
 }
 
@@ -115,11 +122,15 @@ fn metrics(plan: &Plan, node: &Node, listen: SocketAddr) -> String {
     format!("{{listen: \"127.0.0.1:{}\"}}  {remark}", listen.port())
 }
 
-fn sealer(sealer: &Sealer) -> String {
-    match sealer {
-        Sealer::Local => {
-            format!("{{local: {{key-file: {SEALING_KEY}}}}}  # systemd's credential of this name, else the file")
-        }
+fn sealer(plan: &Plan) -> String {
+    match &plan.sealer {
+        Sealer::Local => match plan.master_keys.as_slice() {
+            [] => format!("{{local: {{key-file: {SEALING_KEY}}}}}  # systemd's credential of this name, else the file"),
+            [only] => format!("{{local: {{key-file: {only}}}}}"),
+            [current, previous @ ..] => {
+                format!("{{local: {{key-file: {current}, previous-key-files: {}}}}}", list(previous))
+            }
+        },
         Sealer::AwsKms { key_id, region } => {
             format!("{{use: aws-kms, aws-kms: {{key-id: {}, region: {}}}}}", quoted(key_id), quoted(region))
         }
@@ -156,7 +167,7 @@ pub(super) fn profile(plan: &Plan, admin: &str) -> String {
 /// Gives validator clients their duties, and nobody the messages that cannot be undone.
 pub(super) fn policy(plan: &Plan) -> String {
     let clients = plan.active_clients().map(|name| (name, "validator"));
-    let admins = plan.active_admins().map(|name| (name, "operator"));
+    let admins = plan.active_admins().map(|name| (name, plan.role_of_admin(name)));
     let entries = clients.chain(admins).map(|(name, role)| {
         format!("  - {{name: {0}, certificate: {{common-name: {0}}}, roles: [{role}]}}\n", quoted(name))
     });

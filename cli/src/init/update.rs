@@ -1,19 +1,21 @@
 //! `consigner init update`: derives the folders anew, after a change of the shared settings or without some holders.
 
 use super::batch::Batch;
+use super::holder::Holder;
 use super::plan::{Node, Plan};
 use super::steps::Steps;
-use super::{derive, shared};
+use super::{derive, hand_out, master_key, revoke, shared};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 #[derive(Debug, Args)]
 #[command(after_help = "Examples:
   consigner init update --dir cluster
   consigner init update --dir cluster --remove 4,5
-  consigner init update --dir cluster --retire teku
+  consigner init update --dir cluster --retire teku --revoke teku
+  consigner init update --dir cluster --new-master-key
 
 It merges shared.yaml into each node's configuration, and copies the files in shared/ to each node's folder. It changes no
 running cluster, but prints the commands that do.
@@ -28,39 +30,94 @@ pub(super) struct UpdateArgs {
     /// Clients and administrators to take out of all files and renewals for good, comma-separated
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     retire: Vec<String>,
+    /// Revoke the certificates of these names, comma-separated: all of one that is retired or removed, else those of its
+    /// former keys
+    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    revoke: Vec<String>,
+    /// Make a new master key for the nodes; they keep the old one until --drop-old-master-keys
+    #[arg(long)]
+    new_master_key: bool,
+    /// Take the old master keys out of the settings; refused while the cluster needs them
+    #[arg(long, conflicts_with = "new_master_key")]
+    drop_old_master_keys: bool,
 }
 
-pub(super) fn main(UpdateArgs { dir, remove, retire }: &UpdateArgs) -> CommandResult {
+pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
+    let dir = &args.dir;
     let (old, _lock) = Plan::open(dir)?;
     let mut plan = old.clone();
-    remove_nodes(&mut plan, remove)?;
-    retire_names(&mut plan, retire)?;
     shared::read_settings(&mut plan, dir)?;
+    remove_nodes(&mut plan, &args.remove)?;
+    retire_names(&mut plan, &args.retire)?;
 
     let mut batch = Batch::new(dir);
+    revoke::remember(&Holder::gone(&old, &plan), &mut batch);
+    if !args.revoke.is_empty() {
+        revoke_names(&mut plan, &args.revoke, dir, &mut batch)?;
+    }
+    if args.new_master_key {
+        master_key::add(&mut plan, dir)?;
+    } else if args.drop_old_master_keys {
+        master_key::drop_old(&mut plan, dir).await?;
+    }
+
     derive::add_shared_files(&plan, dir, &mut batch)?;
     let edited = derive::refresh(Some(&old), &plan, &mut batch)?;
     batch.write()?;
 
     let steps = Steps { plan: &plan, dir };
-    if !retire.is_empty() {
-        steps.withdraw(retire);
+    if !args.retire.is_empty() {
+        steps.withdraw(&args.retire);
     }
     if edited > 0 {
         output::complain(
-            "not all files are up to date, so hand none out yet: see to those above, and repeat the command",
+            "not all files are up to date, so hand none out yet: see to those above, and run `consigner init update` again",
         );
         return Ok(Exit::Partly);
     }
 
-    if !remove.is_empty() {
-        steps.remove(remove);
-    }
-    let needs_no_restart = if retire.is_empty() { !remove.is_empty() } else { plan.admits_by_policy() };
-    if !needs_no_restart || plan.shared_settings != old.shared_settings {
-        steps.restart_nodes();
-    }
+    print_next_steps(args, &old, &steps);
     Ok(Exit::Done)
+}
+
+fn print_next_steps(args: &UpdateArgs, old: &Plan, steps: &Steps<'_>) {
+    let plan = steps.plan;
+    if !args.remove.is_empty() {
+        steps.remove(&args.remove);
+    }
+
+    let takes_out_only = !(args.remove.is_empty() && args.retire.is_empty() && args.revoke.is_empty())
+        && (args.retire.is_empty() || shared::admits_by_policy(plan));
+    let has_new_settings = plan.shared_settings != old.shared_settings
+        || plan.master_keys != old.master_keys
+        || plan.has_revocation_lists != old.has_revocation_lists;
+
+    if has_new_settings || !takes_out_only {
+        steps.restart_nodes();
+    } else if !args.revoke.is_empty() {
+        steps.hand_out_revocation_lists();
+    }
+    if args.new_master_key {
+        steps.move_to_new_master_key();
+    }
+}
+
+fn revoke_names(plan: &mut Plan, names: &[String], dir: &Path, batch: &mut Batch) -> CommandResult<()> {
+    if plan.days.is_none() || shared::sets_any(plan, &["api.tls.crl", "peer.tls.crl"])? {
+        return Err(usage(format!(
+            "--revoke: this cluster's revocation lists come from your own CA. Put them into {}, and name them in \
+             api.tls.crl and peer.tls.crl of {}",
+            dir.join(shared::FOLDER).display(),
+            shared::SETTINGS_FILE
+        )));
+    }
+    hand_out::check_none_pending(dir, "--revoke")?;
+
+    for name in names {
+        revoke::revoke(plan, name, batch)?;
+    }
+    plan.has_revocation_lists = true;
+    Ok(revoke::sign_lists(plan, batch)?)
 }
 
 fn retire_names(plan: &mut Plan, names: &[String]) -> CommandResult<()> {
@@ -70,10 +127,10 @@ fn retire_names(plan: &mut Plan, names: &[String]) -> CommandResult<()> {
     }
 
     plan.retired.extend(names.iter().cloned());
-    if plan.active_admins().next().is_none() {
+    if plan.active_operators().next().is_none() {
         return Err(usage("--retire would leave no administrator: add another first, with `consigner init admin`"));
     }
-    if plan.active_clients().next().is_none() && !plan.admits_by_policy() {
+    if plan.active_clients().next().is_none() && !shared::admits_by_policy(plan) {
         return Err(usage("--retire would leave api.clients empty: add another first, with `consigner init client`"));
     }
     Ok(())

@@ -281,7 +281,7 @@ fn issuer_key<'d>(extension: &X509Extension<'d>) -> Option<&'d [u8]> {
 }
 
 /// The subject key identifier, if this is that extension.
-fn own_key<'d>(extension: &X509Extension<'d>) -> Option<&'d [u8]> {
+pub(super) fn own_key<'d>(extension: &X509Extension<'d>) -> Option<&'d [u8]> {
     let ParsedExtension::SubjectKeyIdentifier(key) = extension.parsed_extension() else { return None };
     Some(key.0)
 }

@@ -1,5 +1,6 @@
 //! Certificate details for operators. Nothing here verifies the certificate.
 
+use super::crl::own_key;
 use rustls::client::verify_server_name;
 use rustls::server::ParsedCertificate;
 use rustls_pki_types::{CertificateDer, ServerName};
@@ -25,6 +26,10 @@ pub struct CertificateInfo {
     pub issuer: Vec<u8>,
     /// Whether it is a CA's, and its key may sign certificates.
     pub may_issue: bool,
+    /// Its serial number, big-endian.
+    pub serial: Vec<u8>,
+    /// Its subject key identifier, if it has one.
+    pub key_id: Option<Vec<u8>>,
     /// The certificate itself.
     pub der: Vec<u8>,
 }
@@ -44,6 +49,8 @@ impl CertificateInfo {
             issuer: parsed.issuer().as_raw().to_vec(),
             may_issue: parsed.is_ca()
                 && parsed.key_usage().is_ok_and(|usage| usage.is_none_or(|usage| usage.value.key_cert_sign())),
+            serial: parsed.raw_serial().to_vec(),
+            key_id: parsed.extensions().iter().find_map(own_key).map(<[u8]>::to_vec),
             der: der.to_vec(),
         })
     }

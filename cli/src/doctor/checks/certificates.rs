@@ -199,7 +199,9 @@ pub fn revocation(config: &Config) -> Verdict {
         0 if tls.trust.ca().is_none() => Verdict::pass(format!("{section}: clients are pinned by fingerprint")),
         0 => Verdict::warn(
             format!("{section}: no revocation list; a stolen certificate is good until it ends"),
-            format!("{section}.tls.crl: the list of each CA, renewed on the CA's schedule"),
+            format!(
+                "after a leak, `consigner init update --revoke`; with a CA of your own, its list in {section}.tls.crl"
+            ),
         ),
         lists => Verdict::pass(format!("{section}: {lists} file(s) of revocation lists")),
     });

@@ -12,6 +12,12 @@ fn initialised() -> Site {
     site
 }
 
+/// Runs a step of replacing a CA, and says that its files are handed out.
+fn hand_out(site: &Site, flags: &str) {
+    site.ends(0, &format!("{RENEW} {flags}"));
+    std::fs::remove_file(site.path("cluster/ca/not-handed-out")).unwrap();
+}
+
 /// Whether OpenSSL, and so HAProxy, accepts a certificate by the CAs in a file.
 fn is_trusted(site: &Site, certificate: &str, cas: &str) -> bool {
     site.shell(&format!("openssl verify -CAfile {cas} {certificate} || true")).contains(": OK")
@@ -38,7 +44,7 @@ fn folders_of_neighbouring_steps_trust_each_other() {
 
         for step in ["add", "add", "switch", "switch", "drop", "drop"] {
             site.shell("rm -rf before; cp -r cluster before");
-            site.ends(0, &format!("{RENEW} --{step}-ca {group}"));
+            hand_out(&site, &format!("--{step}-ca {group}"));
 
             for (shown, trusting) in [("before", "cluster"), ("cluster", "before"), ("cluster", "cluster")] {
                 let is_trusted = is_trusted(&site, &format!("{shown}/{certificate}"), &format!("{trusting}/{cas}"));
@@ -48,7 +54,7 @@ fn folders_of_neighbouring_steps_trust_each_other() {
 
         assert!(!is_trusted(&site, &format!("first/{certificate}"), &format!("cluster/{cas}")), "{group}");
     }
-    assert_eq!(site.files("cluster/ca").len(), 6);
+    assert_eq!(site.files("cluster/ca").keys().filter(|name| !name.contains("/replaced/")).count(), 6);
 }
 
 #[test]
@@ -60,12 +66,17 @@ fn a_step_out_of_order_is_refused_and_an_interrupted_one_is_finished() {
     supply_ca(&site, "-newkey ed25519 -subj /CN=next");
     assert_says(&site.ends(2, &format!("{RENEW} --switch-ca nodes")), &["run --add-ca nodes first"]);
     site.ends(0, &format!("{RENEW} --add-ca nodes"));
+    assert_says(
+        &site.ends(2, &format!("{RENEW} --switch-ca nodes")),
+        &["are not handed out yet", "cluster/hand-out.sh"],
+    );
+    hand_out(&site, "--add-ca nodes");
     assert_says(&site.ends(2, &format!("{RENEW} --drop-ca nodes")), &["run --switch-ca nodes first"]);
 
     site.shell("cd cluster/ca; mv nodes.pem nodes-previous.pem; mv nodes-next.pem nodes.pem");
     assert_says(&site.ends(2, &format!("{RENEW} --drop-ca nodes")), &["would be shut out"]);
     let leaked = site.read("cluster/node1/tls/node1-peer.key");
-    site.ends(0, &format!("{RENEW} --switch-ca nodes --new-key node1,node2,node3"));
+    hand_out(&site, "--switch-ca nodes --new-key node1,node2,node3");
     assert_ne!(site.read("cluster/node1/tls/node1-peer.key"), leaked);
     assert_says(&site.ends(2, &format!("{RENEW} --add-ca nodes")), &["finish that with --drop-ca nodes"]);
 
@@ -93,7 +104,7 @@ fn a_ca_that_openssl_made_signs_or_is_refused_by_name() {
     site.shell("cd cluster/ca; cat ../../root.pem >> nodes-next.pem; rm nodes.key");
     site.shell("cd cluster/ca; openssl rsa -traditional -in nodes-next.key -out nodes-next.key");
     for step in ["add", "switch", "drop"] {
-        site.ends(0, &format!("{RENEW} --{step}-ca nodes"));
+        hand_out(&site, &format!("--{step}-ca nodes"));
     }
     assert!(is_trusted(&site, "cluster/node1/tls/node1-api.pem", "cluster/clients/validator/ca.pem"));
 
@@ -112,6 +123,8 @@ fn only_the_named_keys_are_replaced() {
     assert_says(&site.ends(2, &format!("{RENEW} --new-key node4")), &["no such certificate", "node3"]);
 
     site.ends(0, &format!("{RENEW} --new-key node2,validator"));
+
+    assert_says(&site.ends(2, "init update --dir cluster --revoke node2"), &["are not handed out yet"]);
 
     let mut changed = site.files("cluster");
     changed

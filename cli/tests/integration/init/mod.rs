@@ -5,6 +5,7 @@ mod credentials;
 mod files;
 mod first_cluster;
 mod machines;
+mod revocation;
 mod runbooks;
 mod running;
 mod site;

@@ -6,6 +6,7 @@ use consigner_base::pem;
 use consigner_devnet::signing::{Duty, Signed, public_keys};
 use consigner_net::ClientTls;
 use consigner_net::tls::CertificateInfo;
+use consigner_testkit::capacity::wait_for_room;
 use consigner_testkit::need;
 use consigner_testkit::ports::reserve_nodes;
 use consigner_testkit::process::Process;
@@ -85,6 +86,20 @@ impl Site {
 
     pub fn start(&mut self, node: &str) {
         self.spawn(node, &mut self.command(&format!("run --config cluster/{node}/consigner.yaml")));
+    }
+
+    /// Writes the directory of three nodes on mainnet, with these further flags.
+    pub fn init_three(&self, flags: &str) {
+        let hosts = [1, 2, 3].map(|place| self.host(place)).join(",");
+        self.ends(0, &format!("init --to cluster --network mainnet --host {hosts} {flags}"));
+    }
+
+    /// Starts those nodes, and waits until they are a cluster.
+    pub fn form_three(&mut self) {
+        wait_for_room();
+        ["node1", "node2", "node3"].into_iter().for_each(|node| self.start(node));
+        self.ends(0, "cluster init --dir cluster --wait 2min");
+        self.ends(0, "cluster status --dir cluster --wait 2min");
     }
 
     pub fn kill(&mut self, name: &str) {

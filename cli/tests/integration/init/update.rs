@@ -164,3 +164,54 @@ cluster/plan.json and restored/plan.json differ
     assert_eq!(differences, expected);
     assert_says(&site.ends(2, "init restore --dir cluster --to restored"), &["nothing is overwritten"]);
 }
+
+#[test]
+fn each_new_master_key_has_a_file_of_its_own_and_the_nodes_keep_all_older_ones() {
+    let site = initialised();
+
+    for _rotation in 0..2 {
+        assert_says(&site.ends(0, &format!("{UPDATE} --new-master-key")), &["keys rewrap"]);
+    }
+
+    let files = r#"key-file: shared/master-3.key, previous-key-files: ["shared/master-2.key", "sealing.key"]"#;
+    assert_says(&site.read("cluster/node3/consigner.yaml"), &[files]);
+    assert_eq!(site.read("cluster/node3/shared/master-3.key"), site.read("cluster/shared/master-3.key"));
+    assert_ne!(site.read("cluster/shared/master-2.key"), site.read("cluster/shared/master-3.key"));
+
+    site.write("cluster/shared.yaml", "keys: {sealer: {local: {key-file: shared/own.key}}}\n");
+    assert_says(&site.ends(2, &format!("{UPDATE} --new-master-key")), &["change keys.sealer in shared.yaml"]);
+}
+
+#[test]
+fn an_administrator_with_a_limited_role_never_takes_the_operators_place() {
+    let site = initialised();
+    assert_says(&site.ends(0, "init admin --dir cluster nightly --role backup"), &["--grant nightly=backup"]);
+    assert_says(&site.ends(2, &format!("{UPDATE} --retire admin")), &["would leave no administrator"]);
+
+    site.ends(0, "init admin --dir cluster second");
+    site.ends(0, &format!("{UPDATE} --retire admin"));
+
+    assert_says(&site.read("cluster/hand-out.sh"), &["--profile admins/second/profile.yaml"]);
+    assert_says(&site.read("cluster/admin/policy.yaml"), &["roles: [backup]"]);
+}
+
+#[test]
+fn a_comment_does_not_hand_access_to_the_policy() {
+    let site = Site::new();
+    site.ends(0, "init --to cluster --network hoodi --host a --no-policy");
+    let retire = format!("{UPDATE} --retire validator");
+
+    site.write("cluster/shared.yaml", "# api: {clients: [\"@policy\"]}\n");
+    assert_says(&site.ends(2, &retire), &["would leave api.clients empty"]);
+
+    site.write("cluster/shared.yaml", "api: {clients: [\"@policy\"]}\n");
+    site.ends(0, &retire);
+}
+
+#[test]
+fn commands_that_cannot_use_the_directory_say_what_they_need() {
+    let site = initialised();
+
+    assert_says(&site.ends(2, "connect --dir cluster"), &["cluster/clients/NAME"]);
+    assert_says(&site.ends(2, "audit show --dir cluster"), &["--config /etc/consigner/consigner.yaml"]);
+}
