@@ -1,13 +1,12 @@
-//! How a command reaches a cluster: by flags, environment or profile, or by the directory of `consigner dev`.
+//! How a command reaches a cluster: by flags, environment or profile, or by the directory of `consigner init` or `dev`.
 
 use crate::exit::{CommandResult, usage};
-use crate::output;
+use crate::{init, output};
 use clap::Args;
 use consigner_api::client::ClusterClient;
 use consigner_api::wire::InitMember;
 use consigner_devnet::deployment::Deployment;
 use consigner_net::ClientTls;
-use consigner_node::config::Problem;
 use consigner_node::config::keyholder::Measurements;
 use consigner_node::config::profile::Profile;
 use std::path::PathBuf;
@@ -31,7 +30,7 @@ pub struct AccessArgs {
     /// [default: ~/.config/consigner/profile.yaml]
     #[arg(long, value_name = "FILE|NAME")]
     pub profile: Option<PathBuf>,
-    /// Directory of `consigner dev`, instead of the five options above
+    /// Directory of `consigner init` or `consigner dev`, instead of the five options above
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert", "key"])]
     pub dir: Option<PathBuf>,
     /// Print JSON for scripts
@@ -40,7 +39,7 @@ pub struct AccessArgs {
 }
 
 const NO_CLUSTER_NAMED: &str = "say which cluster: --endpoint with --ca, --cert and --key (or CONSIGNER_ENDPOINT, \
-    CONSIGNER_CA, CONSIGNER_CERT and CONSIGNER_KEY), --profile, or --dir of `consigner dev`";
+    CONSIGNER_CA, CONSIGNER_CERT and CONSIGNER_KEY), --profile, or --dir of `consigner init` or `consigner dev`";
 
 impl AccessArgs {
     /// A client with the operator's certificate.
@@ -66,20 +65,24 @@ impl AccessArgs {
         self.dir.is_some() || self.profile.is_some() || !self.endpoint.is_empty()
     }
 
-    /// The development cluster of `--dir`.
+    /// The development cluster of `--dir`, if it names one.
     pub(super) fn deployment(&self) -> CommandResult<Option<Deployment>> {
         match &self.dir {
             Some(_) if self.profile.is_some() => {
                 Err(usage("--dir and --profile each name a cluster: give one of them"))
             }
-            Some(dir) => Ok(Some(Deployment::read(dir)?)),
-            None => Ok(None),
+            Some(dir) if self.names_dev_directory() => Ok(Some(Deployment::read(dir)?)),
+            Some(_) | None => Ok(None),
         }
+    }
+
+    fn names_dev_directory(&self) -> bool {
+        self.dir.as_deref().is_some_and(|dir| !init::wrote(dir))
     }
 
     /// Endpoints and certificates. With `use_default`, the default profile counts too.
     pub(super) fn remote(&self, use_default: bool) -> CommandResult<(Vec<String>, ClientTls)> {
-        match self.completed(use_default).map_err(usage)? {
+        match self.completed(use_default)? {
             Profile { endpoints, ca: Some(ca), cert: Some(cert), key: Some(key), .. } if !endpoints.is_empty() => {
                 Ok((endpoints, ClientTls { cert, key, ca }))
             }
@@ -90,32 +93,33 @@ impl AccessArgs {
 
     /// The first members of the cluster, if a profile names the cluster and lists them.
     pub(super) fn members(&self) -> CommandResult<Vec<InitMember>> {
-        if self.dir.is_some() {
+        if self.names_dev_directory() {
             return Ok(Vec::new());
         }
-        Ok(self.completed(true).map_err(usage)?.members)
+        Ok(self.completed(true)?.members)
     }
 
     /// The file with the cluster's first policy, if a profile names the cluster and such a file.
     pub(super) fn first_policy(&self) -> CommandResult<Option<PathBuf>> {
-        if self.dir.is_some() {
+        if self.names_dev_directory() {
             return Ok(None);
         }
-        Ok(self.completed(true).map_err(usage)?.policy)
+        Ok(self.completed(true)?.policy)
     }
 
     /// The enclaves that a profile accepts, if one names the cluster.
     pub(super) fn enclave(&self) -> CommandResult<Measurements> {
-        if self.dir.is_some() {
+        if self.names_dev_directory() {
             return Ok(Measurements::default());
         }
-        Ok(self.completed(true).map_err(usage)?.enclave)
+        Ok(self.completed(true)?.enclave)
     }
 
-    fn completed(&self, use_default: bool) -> Result<Profile, Problem> {
+    fn completed(&self, use_default: bool) -> CommandResult<Profile> {
         let Self { endpoint: endpoints, ca, cert, key, profile, .. } = self.clone();
         let flags = Profile { endpoints, ca, cert, key, ..Profile::default() };
-        flags.complete(profile.as_deref(), use_default, &|name| std::env::var(name).ok())
+        let profile = self.dir.as_deref().map(init::admin_profile).transpose()?.or(profile);
+        flags.complete(profile.as_deref(), use_default, &|name| std::env::var(name).ok()).map_err(usage)
     }
 
     /// Prints the value and returns true if `--json` was given.

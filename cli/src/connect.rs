@@ -154,6 +154,14 @@ impl ConnectArgs {
     }
 
     fn cluster(&self) -> CommandResult<(Vec<String>, ClientTls)> {
+        if let Some(dir) = self.dir.as_deref().filter(|dir| crate::init::wrote(dir)) {
+            return Err(usage(format!(
+                "--dir {0} would sign as its administrator. Name a client's files instead: --endpoint, with --ca, --cert \
+                 and --key from {0}/clients/NAME",
+                dir.display()
+            )));
+        }
+
         let access = AccessArgs {
             endpoint: self.endpoint.clone(),
             ca: self.ca.clone(),

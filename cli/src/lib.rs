@@ -55,15 +55,17 @@ const EXAMPLES: &str = "Examples:
   consigner init --to cluster --network hoodi --host 10.0.0.1,10.0.0.2,10.0.0.3
   consigner run --config consigner.yaml  one node
   consigner config from-web3signer --to DIR -- web3signer .. eth2 ..
-  consigner cluster status --dir ./consigner-dev
-  consigner keys import --dir ./consigner-dev --from ./validator_keys --passwords ./passwords
-  consigner policy apply --dir ./consigner-dev policy.yaml --dry-run
-  consigner doctor --dir ./consigner-dev   point by point beside the security guidelines
-  consigner history export --dir ./consigner-dev --to history.json
-  consigner archive status --dir ./consigner-dev
+  consigner cluster status --dir cluster
+  consigner keys import --dir cluster --from ./validator_keys --passwords ./passwords
+  consigner policy apply --dir cluster policy.yaml --dry-run
+  consigner doctor --dir cluster         point by point beside the security guidelines
+  consigner history explain --dir cluster --pubkey 0x93247f.. --slot 13100007
+  consigner history export --dir cluster --to history.json
+  consigner archive status --dir cluster
 
-A cluster is named by --endpoint, --ca, --cert and --key; by CONSIGNER_ENDPOINT, CONSIGNER_CA, CONSIGNER_CERT and
-CONSIGNER_KEY; or by a profile (--profile, CONSIGNER_PROFILE, ~/.config/consigner/profile.yaml). The first wins.
+A cluster is named by --dir, the directory that `init` or `dev` wrote; by --endpoint, --ca, --cert and --key; by
+CONSIGNER_ENDPOINT, CONSIGNER_CA, CONSIGNER_CERT and CONSIGNER_KEY; or by a profile (--profile, CONSIGNER_PROFILE,
+~/.config/consigner/profile.yaml). The first wins. A validator is named by --pubkey. Times have a unit: ms, s, min, h or d.
 
 Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (each item reported).";
 
@@ -82,7 +84,7 @@ pub enum Command {
     Keys(Box<keys::KeysArgs>),
     /// Hold the keys apart from the node, in a sandboxed process or an experimental enclave.
     Keyholder(Box<keyholder::KeyholderArgs>),
-    /// Move signing histories (EIP-3076) out of and into a live cluster.
+    /// Explain a duty; move signing histories (EIP-3076) out of and into a live cluster.
     History(history::HistoryArgs),
     /// Verify, read and export the archive of signatures, in Postgres or in a node's own files.
     Archive(Box<archive::ArchiveArgs>),

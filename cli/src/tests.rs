@@ -146,6 +146,20 @@ fn help_has_no_contradictions_and_shows_examples() {
 }
 
 #[test]
+fn every_command_names_a_validator_by_the_same_flag() {
+    fn check(command: &clap::Command) {
+        let names_validator = |arg: &&clap::Arg| arg.get_value_names().is_some_and(|names| names == ["PUBKEY"]);
+        let flags: Vec<_> = command.get_arguments().filter(names_validator).map(clap::Arg::get_long).collect();
+
+        // These two say something about their keys, and select none.
+        let selects = flags.iter().any(|flag| !matches!(flag, Some("accept" | "deleted")));
+        assert!(!selects || flags.contains(&Some("pubkey")), "{}: {flags:?}", command.get_name());
+        command.get_subcommands().for_each(check);
+    }
+    check(&Cli::command());
+}
+
+#[test]
 fn flags_reach_the_configuration() {
     let cli = accepted("consigner run --config c --http-listen-port 1 --node-id 7");
     let Command::Run(run) = cli.command else { panic!("not run") };

@@ -19,8 +19,8 @@ pub(super) struct BackfillArgs {
 }
 
 pub(super) const EXAMPLES: &str = "Examples:
-  consigner archive backfill --dir ./consigner-dev
-  consigner archive backfill --dir ./consigner-dev --accept-gap
+  consigner archive backfill --dir cluster
+  consigner archive backfill --dir cluster --accept-gap
   consigner archive backfill --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
     --key admin-key.pem --json
 

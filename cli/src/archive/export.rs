@@ -46,7 +46,7 @@ pub(super) struct ExportArgs {
 pub(super) const EXAMPLES: &str = "Examples:
   consigner archive export --config /etc/consigner/consigner.yaml --to everything.json
   consigner archive export --url postgres://archive_reader@db.example/consigner --db-ca ca.pem \\
-    --db-password-file reader.password --keys 0x93247f.. --to one.json
+    --db-password-file reader.password --pubkey 0x93247f.. --to one.json
   consigner archive export --data-dir /mnt/node1/data --to everything.json
 
 Needs no running cluster. It has what the archive has: of a cluster that still runs, `history export --complete` has the

@@ -30,7 +30,7 @@ pub struct ArchiveArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner archive status --dir ./consigner-dev
+  consigner archive status --dir cluster
   consigner archive migrate --url postgres://archive_owner@db.example/consigner --db-ca ca.pem \\
     --db-password-file owner.password --writer archive_writer --reader archive_reader
   consigner archive verify --config /etc/consigner/consigner.yaml

@@ -20,7 +20,7 @@ pub(super) struct StatusArgs {
 }
 
 pub(super) const EXAMPLES: &str = "Examples:
-  consigner archive status --dir ./consigner-dev
+  consigner archive status --dir cluster
   consigner archive status --endpoint https://node1:9000,https://node2:9000,https://node3:9000 \\
     --ca ca.pem --cert admin.pem --key admin-key.pem --json
 

@@ -30,7 +30,7 @@ pub(super) const EXAMPLES: &str = "Examples:
   consigner archive verify --url postgres://archive_reader@db.example/consigner --db-ca ca.pem \\
     --db-password-file reader.password --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
     --key admin-key.pem
-  consigner archive verify --config ./consigner-dev/node1/config.yaml --dir ./consigner-dev --json
+  consigner archive verify --config /etc/consigner/consigner.yaml --dir cluster --json
   consigner archive verify --data-dir /var/lib/consigner
 
 Reads every row and proves the hash chain over them: nothing is missing, altered, doubled or out of order. With

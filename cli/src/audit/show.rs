@@ -19,7 +19,7 @@ pub(super) struct ShowArgs {
     #[arg(long, value_name = "DIR", conflicts_with_all = ["data_dir", "config"])]
     dir: Option<PathBuf>,
     /// Lines about this validator
-    #[arg(long, value_name = "PUBKEY", value_parser = validator)]
+    #[arg(long = "pubkey", visible_alias = "key", value_name = "PUBKEY", value_parser = validator)]
     key: Option<String>,
     /// Start time: a date (2026-01-31T12:00:00Z, 2026-01-31) or an age (90s, 15min, 2h, 7d)
     #[arg(long, value_name = "TIME", value_parser = time_or_age)]
@@ -48,7 +48,7 @@ pub(super) struct ShowArgs {
 }
 
 pub(super) const EXAMPLES: &str = "Examples:
-  consigner audit show --data-dir /var/lib/consigner --key 0x8f31.. --since 1h     why was this refused?
+  consigner audit show --data-dir /var/lib/consigner --pubkey 0x8f31.. --since 1h     why was this refused?
   consigner audit show --dir ./consigner-dev --outcome refused
   consigner audit show --config consigner.yaml --operation 'key_*' --since 2026-01-31 --json
 

@@ -51,6 +51,13 @@ impl SourceArgs {
             return Ok(vec![Source { name: None, dir: audit.dir, expect }]);
         }
         let dev = dev.ok_or_else(|| usage("name a log: --data-dir DIR, --config FILE, or --dir of `consigner dev`"))?;
+        if crate::init::wrote(dev) {
+            return Err(usage(
+                "each node keeps its audit log on its own host: run this there, with --config /etc/consigner/consigner.yaml. \
+                 For one duty, `consigner history explain` asks all nodes",
+            ));
+        }
+
         let deployment = Deployment::read(dev).map_err(usage)?;
         let sources = deployment.nodes.iter().map(|node| Source {
             name: Some(format!("node {}", node.id)),

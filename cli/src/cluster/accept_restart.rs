@@ -19,7 +19,7 @@ pub(super) struct AcceptRestartArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner cluster accept-restart --dir ./consigner-dev --id 2
+  consigner cluster accept-restart --dir cluster --id 2
   consigner cluster accept-restart --endpoint https://node2:9000 --ca ca.pem --cert admin.pem --key admin-key.pem --id 2
 
 A node that starts waits until enough others have said that its disk is not an older one. Use this only when those others

@@ -38,10 +38,10 @@ pub(super) struct JoinTokenArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner cluster join-token --dir ./consigner-dev --id 4
-  consigner cluster join-token --dir ./consigner-dev --id 4 --expires 10m --to node4/join-token
-  consigner cluster join-token --dir ./consigner-dev --list
-  consigner cluster join-token --dir ./consigner-dev --revoke 0123456789abcdef
+  consigner cluster join-token --dir cluster --id 4
+  consigner cluster join-token --dir cluster --id 4 --expires 10m --to cluster/node4/join-token
+  consigner cluster join-token --dir cluster --list
+  consigner cluster join-token --dir cluster --revoke 0123456789abcdef
 
 The token is printed once. Name its file in the new node's cluster.join-token-file, then `consigner cluster add`.
 Exit codes: 0 done, 1 failed, 2 usage, 3 nothing to revoke.";

@@ -46,10 +46,10 @@ pub(super) struct AddArgs {
 }
 
 const ADD_EXAMPLES: &str = "Examples:
-  consigner cluster join-token --dir ./consigner-dev --id 4 --to node4/join-token
+  consigner cluster join-token --dir cluster --id 4 --to cluster/node4/join-token
 Start the new node with an empty data directory, a member certificate, the cluster's cluster.id, and that file as its
 cluster.join-token-file. Then:
-  consigner cluster add --dir ./consigner-dev --id 4 --peer-addr 127.0.0.1:9031 --api-url https://127.0.0.1:9030
+  consigner cluster add --dir cluster --id 4 --peer-addr 10.0.0.4:9001 --api-url https://10.0.0.4:9000
   consigner cluster add --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem \\
     --id 4 --peer-addr node4:9001 --no-promote
 
@@ -74,10 +74,10 @@ pub(super) struct ReplaceArgs {
 }
 
 const REPLACE_EXAMPLES: &str = "Examples:
-  consigner cluster join-token --dir ./consigner-dev --id 4 --to node4/join-token
-  consigner cluster replace --dir ./consigner-dev --id 2 --with 4 --peer-addr 127.0.0.1:9031
+  consigner cluster join-token --dir cluster --id 4 --to cluster/node4/join-token
+  consigner cluster replace --dir cluster --id 2 --with 4 --peer-addr 10.0.0.4:9001
 The same machine with a new disk keeps its addresses, name and certificate:
-  consigner cluster replace --dir ./consigner-dev --id 2 --with 4
+  consigner cluster replace --dir cluster --id 2 --with 4
 
 The new node needs an empty data directory, a new node.id and a join token, as for `cluster add`.
 Exit codes: 0 done, 1 failed or refused (the reason says what to do), 2 usage.";
@@ -96,11 +96,11 @@ pub(super) struct PromoteArgs {
 }
 
 const PROMOTE_EXAMPLES: &str = "Examples:
-  consigner cluster promote --dir ./consigner-dev --id 4
+  consigner cluster promote --dir cluster --id 4
 From one node to three, so that there are never two voters, who need each other:
-  consigner cluster add --dir ./consigner-dev --id 2 --peer-addr node2:9001 --no-promote
-  consigner cluster add --dir ./consigner-dev --id 3 --peer-addr node3:9001 --no-promote
-  consigner cluster promote --dir ./consigner-dev --id 2,3
+  consigner cluster add --dir cluster --id 2 --peer-addr node2:9001 --no-promote
+  consigner cluster add --dir cluster --id 3 --peer-addr node3:9001 --no-promote
+  consigner cluster promote --dir cluster --id 2,3
 
 Exit codes: 0 done, 1 failed or refused (the reason says what to do), 2 usage.";
 
@@ -118,7 +118,7 @@ pub(super) struct MoveArgs {
 }
 
 const MOVE_EXAMPLES: &str = "Examples:
-  consigner cluster move --dir ./consigner-dev --id 2 --peer-addr node2:9001
+  consigner cluster move --dir cluster --id 2 --peer-addr node2:9001
 
 A member with a new address needs this only if all members have moved at once: then tell one of them where the others
 are. A member with a new name (node.name and certificate) needs it in any case.
@@ -135,7 +135,7 @@ pub(super) struct RemoveArgs {
 }
 
 const REMOVE_EXAMPLES: &str = "Examples:
-  consigner cluster remove --dir ./consigner-dev --id 5
+  consigner cluster remove --dir cluster --id 5
 
 Refused when the remaining voters would have no quorum. The id is never used again; stop the node afterwards.
 Exit codes: 0 done, 1 failed or refused (the reason says what to do), 2 usage.";
@@ -151,8 +151,8 @@ pub(super) struct TransferArgs {
 }
 
 const TRANSFER_EXAMPLES: &str = "Examples:
-  consigner cluster transfer-leader --dir ./consigner-dev
-  consigner cluster transfer-leader --dir ./consigner-dev --to 3
+  consigner cluster transfer-leader --dir cluster
+  consigner cluster transfer-leader --dir cluster --to 3
 
 Exit codes: 0 done, 1 failed or refused (the reason says what to do), 2 usage.";
 

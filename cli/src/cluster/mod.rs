@@ -23,12 +23,12 @@ pub struct ClusterArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner cluster status --dir ./consigner-dev --watch
+  consigner cluster status --dir cluster --watch
   consigner cluster init --profile cluster/admin/profile.yaml --wait 2m
   consigner cluster init --profile operator --member 1,node1,node1:9001,https://node1:9000
-  consigner cluster join-token --dir ./consigner-dev --id 4 --to node4/join-token
-  consigner cluster add --dir ./consigner-dev --id 4 --peer-addr 127.0.0.1:9031
-  consigner cluster remove --dir ./consigner-dev --id 4";
+  consigner cluster join-token --dir cluster --id 4 --to cluster/node4/join-token
+  consigner cluster add --dir cluster --id 4 --peer-addr 10.0.0.4:9001
+  consigner cluster remove --dir cluster --id 4";
 
 #[derive(Debug, Subcommand)]
 enum ClusterCommand {

@@ -24,10 +24,10 @@ pub(super) struct ResumeArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner cluster resume --dir ./consigner-dev --at-epoch now
+  consigner cluster resume --dir cluster --at-epoch now
   consigner cluster resume --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem \\
     --at-epoch now
-  consigner cluster resume --dir ./consigner-dev --justified-epoch 412000
+  consigner cluster resume --dir cluster --justified-epoch 412000
 
 After a restore, stop the old cluster for good and revoke its access to KMS or Vault, or lock its key file away: two clusters
 with the same keys get them slashed. It is refused while a node of the old cluster answers, and while the clock is behind

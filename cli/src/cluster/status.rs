@@ -30,8 +30,8 @@ pub(super) struct StatusArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner cluster status --dir ./consigner-dev
-  consigner cluster status --dir ./consigner-dev --watch
+  consigner cluster status --dir cluster
+  consigner cluster status --dir cluster --watch
   consigner cluster status --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem --json
 
 The first line is the verdict of the status page.

@@ -8,7 +8,6 @@ use crate::exit::{CommandResult, Exit, usage};
 use crate::{output, overview};
 use clap::Args;
 use consigner_api::client::admin;
-use consigner_devnet::deployment::Deployment;
 use consigner_node::user::User;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
@@ -37,7 +36,7 @@ pub struct DoctorArgs {
 
 const EXAMPLES: &str = "Examples:
   consigner doctor --config /etc/consigner/consigner.yaml
-  consigner doctor --dir ./consigner-dev
+  consigner doctor --dir cluster
   consigner doctor --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem --key admin-key.pem
   consigner doctor --profile mainnet --pcr0 \"$PCR0\"
   consigner doctor --config consigner.yaml --json --strict
@@ -84,11 +83,8 @@ async fn examine(args: &DoctorArgs) -> CommandResult<DoctorReport> {
     }
     let client = args.access.admin()?;
     let named = args.enclave.measurements(&args.access)?;
-    match &args.access.dir {
-        Some(dir) => {
-            let deployment = Deployment::read(dir).map_err(usage)?;
-            doctor::directory(dir, &deployment, &client, &named, &host).await
-        }
+    match args.access.dir.as_ref().zip(args.access.deployment()?) {
+        Some((dir, deployment)) => doctor::directory(dir, &deployment, &client, &named, &host).await,
         None => Ok(doctor::endpoints(&client, &Trust::new(&named)?).await),
     }
 }

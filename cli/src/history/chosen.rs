@@ -10,14 +10,20 @@ use std::path::{Path, PathBuf};
 /// Room for a million keys.
 const LIST_BYTES_MAX: u64 = 256 << 20;
 
-/// `--keys` and `--keys-file`.
+/// `--pubkey` and `--pubkey-file`.
 #[derive(Debug, Clone, Default, Args)]
 pub(crate) struct KeysArgs {
-    /// Public keys, comma-separated
-    #[arg(long, value_name = "PUBKEY", value_delimiter = ',', conflicts_with = "keys_file")]
+    /// Public keys of validators, comma-separated
+    #[arg(
+        long = "pubkey",
+        visible_alias = "keys",
+        value_name = "PUBKEY",
+        value_delimiter = ',',
+        conflicts_with = "keys_file"
+    )]
     keys: Vec<PublicKey>,
     /// File with public keys, one per line; # begins a comment
-    #[arg(long, value_name = "FILE")]
+    #[arg(long = "pubkey-file", visible_alias = "keys-file", value_name = "FILE")]
     keys_file: Option<PathBuf>,
 }
 

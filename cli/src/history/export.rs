@@ -14,9 +14,9 @@ use serde_json::json;
 use std::path::{Path, PathBuf};
 
 const EXAMPLES: &str = "Examples:
-  consigner history export --dir ./consigner-dev --to history.json
-  consigner history export --dir ./consigner-dev --keys 0x93247f..,0xb89beb.. --to two.json
-  consigner history export --dir ./consigner-dev --complete --to everything.json
+  consigner history export --dir cluster --to history.json
+  consigner history export --dir cluster --pubkey 0x93247f..,0xb89beb.. --to two.json
+  consigner history export --dir cluster --complete --to everything.json
 
 The minimal file has the newest block and attestation of each validator; every signer refuses what lies at or below them,
 so it is all that another signer needs. --complete adds every record that the asked node has, or the archive for it.

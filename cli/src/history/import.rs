@@ -14,9 +14,9 @@ use consigner_rules::interchange::{Interchange, ValidatorReport, Warning};
 use std::path::PathBuf;
 
 const EXAMPLES: &str = "Examples:
-  consigner history import --dir ./consigner-dev --from history.json
-  consigner history import --dir ./consigner-dev --from ./one-file-per-key
-  consigner history import --dir ./consigner-dev --web3signer-db postgres://signer@db.example:5432/web3signer \\
+  consigner history import --dir cluster --from history.json
+  consigner history import --dir cluster --from ./one-file-per-key
+  consigner history import --dir cluster --web3signer-db postgres://signer@db.example:5432/web3signer \\
       --db-ca ca.pem --db-cert signer.pem --db-key signer-key.pem --db-password-file password
 
 Stop the old signer first: what it signs after it was read is not known here. `consigner keys take-over` moves

@@ -15,10 +15,10 @@ use consigner_api::wire::{
 use std::collections::BTreeMap;
 
 const EXAMPLES: &str = "Examples:
-  consigner history watermark show --dir ./consigner-dev
-  consigner history watermark raise --dir ./consigner-dev --all --slot 9000000 --source 281249 --target 281250
-  consigner history watermark set-high --dir ./consigner-dev --epoch 290000 --slot 9280000 --dry-run
-  consigner history watermark clear-high --dir ./consigner-dev --yes
+  consigner history watermark show --dir cluster
+  consigner history watermark raise --dir cluster --all --slot 9000000 --source 281249 --target 281250
+  consigner history watermark set-high --dir cluster --epoch 290000 --slot 9280000 --dry-run
+  consigner history watermark clear-high --dir cluster --yes
 
 A low watermark says what was signed last: nothing at or below it is signed (a source epoch may be repeated). It is never
 lowered. The high watermark holds for all validators: nothing at or above it is signed until it is cleared.
@@ -179,7 +179,7 @@ fn high_text(high: Option<&HighMark>) -> String {
 
 async fn raise(args: &RaiseArgs) -> CommandResult {
     if args.all == args.keys.given() {
-        return Err(usage("say which validators: --keys, --keys-file, or --all"));
+        return Err(usage("say which validators: --pubkey, --pubkey-file, or --all"));
     }
     let which = args.keys.which().map_err(usage)?;
     let client = args.access.admin()?;

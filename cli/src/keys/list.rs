@@ -25,11 +25,11 @@ pub(super) struct ListArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner keys list --dir ./consigner-dev
+  consigner keys list --dir cluster
   consigner keys list --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
     --key admin-key.pem --json
-  consigner keys list --dir ./consigner-dev --idle
-  consigner keys list --dir ./consigner-dev --idle=1d --json
+  consigner keys list --dir cluster --idle
+  consigner keys list --dir cluster --idle=1d --json
 
 Every endpoint is asked for its own view. Exit codes: 0 all answered, 1 none did, 3 some did.
 With --idle one answer is enough, for all nodes give the same: 0 answered, idle validators or not; 1 no answer.";

@@ -24,10 +24,10 @@ pub struct KeysArgs {
 
 const EXAMPLES: &str = "Examples:
   consigner keys generate --count 2 --out ./new --network hoodi --password-file pw --mnemonic-out mnemonic
-  consigner keys import --dir ./consigner-dev --from ./new --password-file pw
-  consigner keys list --dir ./consigner-dev
-  consigner keys delete --dir ./consigner-dev 0x93247f.. --slashing-protection-out history.json
-  consigner keys rewrap --dir ./consigner-dev --to vault-transit
+  consigner keys import --dir cluster --from ./new --password-file pw
+  consigner keys list --dir cluster
+  consigner keys delete --dir cluster --pubkey 0x93247f.. --slashing-protection-out history.json
+  consigner keys rewrap --dir cluster --to vault-transit
   consigner keys take-over --help   validators from a running Web3Signer, and back: hand-back";
 
 #[derive(Debug, Subcommand)]

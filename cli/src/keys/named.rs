@@ -6,21 +6,24 @@ use consigner_rules::PublicKey;
 use std::collections::HashSet;
 use std::path::PathBuf;
 
-/// `PUBKEY..` and `--from-file`.
+/// `--pubkey` and `--pubkey-file`, and keys without a flag.
 #[derive(Debug, Args)]
 pub(super) struct NamedKeys {
-    /// Public keys
-    #[arg(value_name = "PUBKEY", required_unless_present = "from_file")]
+    /// Public keys of validators, comma-separated
+    #[arg(long, value_name = "PUBKEY", value_delimiter = ',', required_unless_present_any = ["public_keys", "from_file"])]
+    pubkey: Vec<PublicKey>,
+    /// The same without the flag
+    #[arg(value_name = "PUBKEY")]
     public_keys: Vec<PublicKey>,
     /// File with public keys, one per line; # begins a comment
-    #[arg(long, value_name = "FILE")]
+    #[arg(long = "pubkey-file", visible_alias = "from-file", value_name = "FILE")]
     from_file: Option<PathBuf>,
 }
 
 impl NamedKeys {
     /// Each key once, in the order given.
     pub(super) fn all(&self) -> Result<Vec<PublicKey>, String> {
-        let mut found = self.public_keys.clone();
+        let mut found = [self.pubkey.as_slice(), &self.public_keys].concat();
         if let Some(file) = &self.from_file {
             found.extend(listed(file)?);
         }
@@ -39,7 +42,7 @@ mod tests {
         let dir = tempfile::tempdir().unwrap();
         let file = dir.path().join("list");
         let key = PublicKey([7; 48]);
-        let named = NamedKeys { public_keys: vec![key], from_file: Some(file.clone()) };
+        let named = NamedKeys { pubkey: vec![key], public_keys: vec![key], from_file: Some(file.clone()) };
         std::fs::write(&file, format!("# leaving\n\n{key}  # first\n")).unwrap();
         assert_eq!(named.all(), Ok(vec![key]), "once");
         std::fs::write(&file, format!("{key}\n0x12\n")).unwrap();

@@ -36,9 +36,9 @@ pub(super) struct RewrapArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner keys rewrap --dir ./consigner-dev                       under keys.sealer.use of the nodes
-  consigner keys rewrap --dir ./consigner-dev --to vault-transit
-  consigner keys rewrap --dir ./consigner-dev --force-new-data-key  also when nothing else changed
+  consigner keys rewrap --dir cluster                       under keys.sealer.use of the nodes
+  consigner keys rewrap --dir cluster --to vault-transit
+  consigner keys rewrap --dir cluster --force-new-data-key  also when nothing else changed
 
 Signing goes on meanwhile. No key moves before all members have the same master key and have opened the new data key.
 At the end, each member erases the old data keys from its disk. The command may be stopped and repeated. Exit codes: 0 all

@@ -26,7 +26,7 @@ pub(super) struct CheckArgs {
     /// YAML file with endpoint, ca, cert and key, as for every other command; their CONSIGNER_* variables count, too
     #[arg(long, value_name = "FILE|NAME")]
     profile: Option<PathBuf>,
-    /// Directory of `consigner dev`, instead of --endpoint, --ca, --cert and the operator's --key
+    /// Directory of `consigner init` or `consigner dev`, instead of --endpoint, --ca, --cert and the operator's --key
     #[arg(long, value_name = "DIR", conflicts_with_all = ["endpoint", "ca", "cert"])]
     dir: Option<PathBuf>,
     /// Print JSON for scripts
@@ -36,8 +36,11 @@ pub(super) struct CheckArgs {
     /// jwt:CLAIM=VALUE (jwt:issuer=.., jwt:subject=..); may be repeated
     #[arg(long = "as", value_name = "IDENTITY", required = true, value_parser = credential)]
     credentials: Vec<String>,
-    /// A validator's public key (0x..) or, with --endpoint, the operator's private key (PEM file); both may be given
-    #[arg(long, value_name = "PUBKEY|FILE")]
+    /// The validator to check the operation for
+    #[arg(long, value_name = "PUBKEY")]
+    pubkey: Option<PublicKey>,
+    /// The operator's private key, PEM. A public key here counts as --pubkey
+    #[arg(long, value_name = "FILE")]
     key: Vec<String>,
     /// A signing type (ATTESTATION), list-keys, or a verb (keymanager.delete, admin.policy-write)
     #[arg(long, value_name = "OPERATION", value_parser = operation)]
@@ -45,9 +48,9 @@ pub(super) struct CheckArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner policy check --dir ./consigner-dev --as cn:vc-1 --key 0x93247f.. --operation ATTESTATION
-  consigner policy check --dir ./consigner-dev --as uri:spiffe://trust/vc --operation list-keys --json
-  consigner policy check --dir ./consigner-dev --as jwt:issuer=https://idp --as jwt:groups=ops \\
+  consigner policy check --dir cluster --as cn:vc-1 --pubkey 0x93247f.. --operation ATTESTATION
+  consigner policy check --dir cluster --as uri:spiffe://trust/vc --operation list-keys --json
+  consigner policy check --dir cluster --as jwt:issuer=https://idp --as jwt:groups=ops \\
     --operation admin.policy-write
   consigner policy check --endpoint https://node1:9000 --ca ca.pem --cert admin.pem --key admin-key.pem \\
     --as token:0123456789abcdef --operation keymanager.list
@@ -88,8 +91,8 @@ impl CheckArgs {
     fn keys(&self) -> Result<(AccessArgs, Option<PublicKey>), &'static str> {
         let public_key = |text: &String| text.parse::<PublicKey>().ok();
         let (validators, files): (Vec<_>, Vec<_>) = self.key.iter().partition(|text| public_key(text).is_some());
-        if validators.len() > 1 || files.len() > 1 {
-            return Err("--key names at most one validator and one file");
+        if validators.len() + usize::from(self.pubkey.is_some()) > 1 || files.len() > 1 {
+            return Err("name at most one validator (--pubkey) and one private key (--key)");
         }
         if files.iter().any(|file| self.dir.is_some() || (file.starts_with("0x") && !PathBuf::from(file).exists())) {
             return Err("--key: not a public key (0x and 96 hexadecimal digits)");
@@ -103,7 +106,7 @@ impl CheckArgs {
             dir: self.dir.clone(),
             json: self.json,
         };
-        Ok((access, validators.first().copied().and_then(public_key)))
+        Ok((access, self.pubkey.or_else(|| public_key(validators.first()?))))
     }
 }
 

@@ -22,11 +22,11 @@ pub struct PolicyArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner policy show --dir ./consigner-dev > policy.yaml
-  consigner policy apply --dir ./consigner-dev policy.yaml --dry-run
-  consigner policy apply --dir ./consigner-dev policy.yaml
-  consigner policy check --dir ./consigner-dev --as cn:vc-1 --key 0x93247f.. --operation ATTESTATION
-  consigner policy token create --dir ./consigner-dev --name ci --role operator --expires 30d
+  consigner policy show --dir cluster > policy.yaml
+  consigner policy apply --dir cluster policy.yaml --dry-run
+  consigner policy apply --dir cluster policy.yaml
+  consigner policy check --dir cluster --as cn:vc-1 --pubkey 0x93247f.. --operation ATTESTATION
+  consigner policy token create --dir cluster --name ci --role operator --expires 30d
 
 docs/ACCESS.md describes the document. Exit codes: 0 done or allowed, 1 failed or denied, 2 usage.";
 

@@ -15,7 +15,7 @@ pub(super) struct ShowArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner policy show --dir ./consigner-dev > policy.yaml
+  consigner policy show --dir cluster > policy.yaml
   consigner policy show --endpoint https://node2:9000 --ca ca.pem --cert admin.pem --key admin-key.pem --json
 
 The document is that of the first node that answers, written out canonically: comments of the original are lost.";

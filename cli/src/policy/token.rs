@@ -23,9 +23,9 @@ pub(super) struct TokenArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner policy token create --dir ./consigner-dev --name ci --role operator --expires 30d --out token
-  consigner policy token list --dir ./consigner-dev
-  consigner policy token revoke --dir ./consigner-dev 0123456789abcdef";
+  consigner policy token create --dir cluster --name ci --role operator --expires 30d --out token
+  consigner policy token list --dir cluster
+  consigner policy token revoke --dir cluster 0123456789abcdef";
 
 #[derive(Debug, Subcommand)]
 enum TokenCommand {
@@ -58,8 +58,8 @@ struct CreateArgs {
 }
 
 const CREATE_EXAMPLES: &str = "Examples:
-  consigner policy token create --dir ./consigner-dev --name ci --role operator --expires 30d --out token
-  consigner policy token create --dir ./consigner-dev --name nimbus --role validator > token
+  consigner policy token create --dir cluster --name ci --role operator --expires 30d --out token
+  consigner policy token create --dir cluster --name nimbus --role validator > token
 
 The cluster keeps a hash of it. Exit codes: 0 created, 1 not created or outcome unknown, 2 usage.";
 
@@ -72,7 +72,7 @@ struct ListArgs {
 }
 
 const LIST_EXAMPLES: &str = "Example:
-  consigner policy token list --dir ./consigner-dev --json";
+  consigner policy token list --dir cluster --json";
 
 /// `consigner policy token revoke`.
 #[derive(Debug, Args)]
@@ -86,7 +86,7 @@ struct RevokeArgs {
 }
 
 const REVOKE_EXAMPLES: &str = "Example:
-  consigner policy token revoke --dir ./consigner-dev 0123456789abcdef
+  consigner policy token revoke --dir cluster 0123456789abcdef
 
 When the command returns, no node accepts them any more. It is safe to repeat. Exit codes: 0 all are revoked, 1 none,
 2 usage, 3 some are unknown or failed.";

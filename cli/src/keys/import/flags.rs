@@ -160,14 +160,14 @@ struct VaultArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner keys import --dir ./consigner-dev --from ./validator_keys --password-file ./password
+  consigner keys import --dir cluster --from ./validator_keys --password-file ./password
   consigner keys import --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
     --key admin-key.pem --from ~/.lighthouse/mainnet/validators --slashing-protection history.json
-  consigner keys import --dir ./consigner-dev --web3signer-config ./key-configs
-  consigner keys import --dir ./consigner-dev --aws-secrets --region eu-central-1 --prefix validators/ --tag env=prod
-  consigner keys import --dir ./consigner-dev --azure-vault my-vault --azure-tag env=prod
-  consigner keys import --dir ./consigner-dev --gcp-secrets my-project --gcp-filter labels.env=prod
-  consigner keys import --dir ./consigner-dev --vault-kv https://vault:8200 --vault-path validators
+  consigner keys import --dir cluster --web3signer-config ./key-configs
+  consigner keys import --dir cluster --aws-secrets --region eu-central-1 --prefix validators/ --tag env=prod
+  consigner keys import --dir cluster --azure-vault my-vault --azure-tag env=prod
+  consigner keys import --dir cluster --gcp-secrets my-project --gcp-filter labels.env=prod
+  consigner keys import --dir cluster --vault-kv https://vault:8200 --vault-path validators
 
 Keys are decrypted on this machine and never written to its disk. Stop the other signer first. The command may be
 stopped and repeated. Exit codes: 0 the cluster holds every key, 1 nothing was done, 2 usage, 3 some keys failed (each

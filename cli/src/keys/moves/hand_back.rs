@@ -20,9 +20,9 @@ use consigner_storage::web3signer::Web3SignerError;
 use consigner_storage::web3signer::moves::{self, Way};
 
 const EXAMPLES: &str = "Examples:
-  consigner keys hand-back --dir ./consigner-dev 0x93247f.. \\
+  consigner keys hand-back --dir cluster --pubkey 0x93247f.. \\
       --web3signer-db postgres://web3signer@db.example:5432/web3signer --db-ca ca.pem --db-password-file password
-  consigner keys hand-back --dir ./consigner-dev --from-file leaving.txt --dry-run \\
+  consigner keys hand-back --dir cluster --pubkey-file leaving.txt --dry-run \\
       --web3signer-db postgres://web3signer@db.example:5432/web3signer --db-ca ca.pem --db-password-file password
 
 The cluster stops signing on all nodes, what the keys have signed is written to Web3Signer's database, and only then

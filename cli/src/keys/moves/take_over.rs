@@ -28,7 +28,7 @@ use std::sync::Arc;
 const AGE_MAX: u64 = 10;
 
 const EXAMPLES: &str = "Examples:
-  consigner keys take-over --dir ./consigner-dev --web3signer-config ./key-configs --dry-run \\
+  consigner keys take-over --dir cluster --web3signer-config ./key-configs --dry-run \\
       --web3signer-db postgres://web3signer@db.example:5432/web3signer --db-ca ca.pem --db-password-file password
   consigner keys take-over --endpoint https://node1:9000,https://node2:9000 --ca ca.pem --cert admin.pem \\
       --key admin-key.pem --from ./keystores --password-file ./password --yes \\
