@@ -4,8 +4,9 @@
 
 use crate::wire::{BackfillReport, ExporterStatus};
 use consigner_raft::Recorded;
-use consigner_rules::{HistoryImport, PublicKey};
+use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
 use std::future::Future;
+use std::ops::RangeInclusive;
 use std::pin::Pin;
 
 /// The future of a call to the archive.
@@ -21,6 +22,10 @@ pub trait ArchiveAccess: Send + Sync {
     ///
     /// Fails if the database is unreachable or holds another archive.
     fn recorded(&self, after: u64, upto: u64, rows: usize) -> ArchiveCall<'_, Vec<Recorded>>;
+
+    /// What the database holds of a validator's blocks in these slots and its attestation for this epoch, signed or
+    /// refused, by any cluster that wrote there.
+    fn of_duty(&self, key: PublicKey, slots: RangeInclusive<Slot>, epoch: Epoch) -> ArchiveCall<'_, Vec<Recorded>>;
 
     /// The log index after which the database has every archived row: the end of its last gap, or 0.
     fn complete_after(&self) -> ArchiveCall<'_, u64>;

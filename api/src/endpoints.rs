@@ -3,8 +3,8 @@
 use crate::admin::cluster::{accept_restart, init, join_tokens, members, status};
 use crate::admin::policy::{apply, check, show, tokens};
 use crate::admin::{
-    archive, audit_anchors, backup, data_keys, history_export, history_import, history_recorded, keyholder, keys,
-    keys_idle, reload, resume, rewrap, watermarks,
+    archive, audit_anchors, backup, data_keys, history_explain, history_export, history_import, history_recorded,
+    keyholder, keys, keys_idle, reload, resume, rewrap, watermarks,
 };
 use crate::admission::authorize::Requirement;
 use crate::admission::middleware::Deadline;
@@ -147,6 +147,8 @@ fn content_administration() -> Vec<Endpoint> {
         admin(path::HISTORY_EXPORT, HistoryExport, LONG, get(history_export::get)),
         admin(path::HISTORY_IMPORT, HistoryImport, LONG, post(history_import::post)),
         admin(path::HISTORY_RECORDED, HistoryExport, LONG, get(history_recorded::get)),
+        admin(path::HISTORY_EXPLAIN, HistoryExport, LONG, get(history_explain::get)),
+        admin(path::EXPLAIN_PAGE, HistoryExport, LONG, get(history_explain::page)),
         admin(path::WATERMARKS, HistoryExport, LONG, get(watermarks::show)),
         admin(path::WATERMARKS_RAISE, HistoryImport, LONG, post(watermarks::raise::post)),
         // Needs `Cluster`: these are the only history calls that can allow what was refused before.

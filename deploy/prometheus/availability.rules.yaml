@@ -170,8 +170,8 @@ groups:
           summary: "{{ $value }} validators of cluster {{ $labels.cluster_id }} have not signed lately"
           description: >-
             These validators have not attested for 3 epochs, and active ones are penalised in every epoch. `consigner keys list
-            --idle` names them, with a reason (docs/KEYS.md#idle-validators). If no other alert fires, their requests do not
-            arrive: check the validator client, its beacon node and its way to the nodes. Keys that await activation or have
+            --idle` names them, with a reason (docs/KEYS.md#idle-validators), and `consigner history explain` says what became
+            of one's duty. If its requests do not arrive, check the validator client, its beacon node and its way to the nodes. Keys that await activation or have
             exited count too; delete those that have exited.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignervalidatorsidle
       - alert: ConsignerSealerDown

@@ -16,11 +16,11 @@ use crate::rejoin::Rejoin;
 use crate::same_network::SameNetwork;
 use crate::status::activity::ActivityLog;
 use crate::tasks::Tasks;
-use crate::types::{Leadership, Member};
+use crate::types::{Leadership, Member, OnAuditSearch};
 use consigner_rules::{SignPermit, SignRequest, State};
 use std::collections::BTreeMap;
 use std::ops::Deref;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 /// One node's part in the cluster. Cheap to clone.
 #[derive(Clone)]
@@ -40,6 +40,7 @@ pub struct Handles {
     pub(crate) disk: DiskGuard,
     pub(crate) outbox: OutboxGuard,
     pub(crate) activity: ActivityLog,
+    pub(crate) on_audit_search: OnceLock<OnAuditSearch>,
     /// The open data directory; `shutdown` takes it.
     pub(crate) recovered: std::sync::Mutex<Option<Recovered>>,
     pub(crate) tasks: Tasks,

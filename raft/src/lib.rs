@@ -74,5 +74,6 @@ pub use status::description::{
     CertificateEnd, DataKeyHealth, Describe, Description, DiskUse, JoinTokenHash, SealerHealth, Sealing, TimeStatus,
 };
 pub use types::{
-    Election, Leadership, Logged, Member, NodeStatus, OnFatal, OnPolicy, Role, TimeSettings, Timing, Unavailable,
+    Election, Leadership, Logged, Member, NodeStatus, OnAuditSearch, OnFatal, OnPolicy, Role, TimeSettings, Timing,
+    Unavailable,
 };

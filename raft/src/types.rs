@@ -5,9 +5,13 @@ use crate::status::description::Description;
 use consigner_rules::State;
 use consigner_safety::clock::SlotClock;
 use consigner_safety::timeline::TimeRules;
+use futures::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
+
+/// Answers a search of this node's audit log. Question and answer are opaque to this crate.
+pub type OnAuditSearch = Box<dyn Fn(Vec<u8>) -> BoxFuture<'static, Result<Vec<u8>, String>> + Send + Sync>;
 
 /// A member of the cluster as it advertises itself to the others; part of the replicated membership.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]

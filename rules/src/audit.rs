@@ -1,6 +1,6 @@
 //! An entry of the audit log, as `api` produces it and `storage` writes it. The order of its fields is part of format 1.
 
-use crate::primitives::PublicKey;
+use crate::primitives::{Epoch, PublicKey, Slot};
 use serde::Serialize;
 use std::net::SocketAddr;
 
@@ -28,4 +28,10 @@ pub struct AuditEntry {
     pub outcome: &'static str,
     /// Details for people.
     pub reason: String,
+    /// The slot of the message to sign, if it has one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub slot: Option<Slot>,
+    /// The epoch of a message that has no slot, and of an attestation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub epoch: Option<Epoch>,
 }

@@ -5,6 +5,7 @@ pub(crate) mod audit_anchors;
 pub(crate) mod backup;
 pub(crate) mod cluster;
 pub(crate) mod data_keys;
+pub(crate) mod history_explain;
 pub(crate) mod history_export;
 pub(crate) mod history_import;
 mod history_query;

@@ -1,12 +1,13 @@
 //! Counts and logs each event, and hands it to the sink.
 
 use super::event::{Actor, Event, Operation, Outcome};
-use super::line::{self, AuditError, AuditSink};
+use super::line::{self, AuditError, AuditSink, StoredLine};
 use super::rate_limit::{AuditRateLimit, Budgets};
 use crate::metrics;
 use consigner_rules::AuditEntry;
 use futures::TryFutureExt as _;
 use futures::future::{BoxFuture, ready, try_join_all};
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -81,6 +82,20 @@ impl Auditor {
         if self.may_write(limit, event.actor) {
             self.0.sink.note(line::entry(event));
         }
+    }
+
+    /// Records something that has been the case since `time_ms`, without a line in the log.
+    pub(crate) fn record_unlogged_since(&self, time_ms: u64, event: &Event<'_>) {
+        self.0.sink.note(AuditEntry { time_ms, ..line::entry(event) });
+    }
+
+    /// See [`AuditSink::read`].
+    pub(crate) fn read(
+        &self,
+        since_ms: u64,
+        take: &mut dyn FnMut(StoredLine) -> ControlFlow<()>,
+    ) -> Result<u64, String> {
+        self.0.sink.read(since_ms, take)
     }
 
     /// [`Self::record_rate_limited`] for a refused call.

@@ -1,7 +1,7 @@
 //! Audit events: who did what to which key, and the outcome.
 
 use consigner_net::Peer;
-use consigner_rules::{PublicKey, SigningType, policy};
+use consigner_rules::{Moment, PublicKey, SigningType, policy};
 use std::net::SocketAddr;
 
 /// The originator of an event.
@@ -141,6 +141,10 @@ pub enum Operation {
     Keyholder,
     /// Giving the keyholder a master key.
     KeyholderUnlock,
+    /// This node has started, become ready, or stopped being ready.
+    Readiness,
+    /// This node has learned of a new leader.
+    Election,
     /// The count of records that a rate limit dropped from the audit.
     LeftOut,
 }
@@ -169,6 +173,8 @@ pub struct Event<'a> {
     pub operation: Operation,
     /// The validator, if the event is about one.
     pub key: Option<&'a PublicKey>,
+    /// The slot or epoch of the message to sign.
+    pub moment: Option<Moment>,
     /// Its index in the cluster's log, if known.
     pub log_index: Option<u64>,
     /// The outcome.
@@ -181,7 +187,7 @@ impl<'a> Event<'a> {
     /// An event that is about no key.
     #[must_use]
     pub const fn new(actor: &'a Actor, operation: Operation, outcome: Outcome, reason: &'a str) -> Self {
-        Self { actor, operation, key: None, log_index: None, outcome, reason }
+        Self { actor, operation, key: None, moment: None, log_index: None, outcome, reason }
     }
 
     /// The same, about this key.
@@ -257,6 +263,8 @@ impl Operation {
             Self::KeyFile => "key_file",
             Self::Keyholder => "keyholder",
             Self::KeyholderUnlock => "keyholder_unlock",
+            Self::Readiness => "readiness",
+            Self::Election => "election",
             Self::LeftOut => "left_out",
         }
     }

@@ -1,8 +1,10 @@
 //! An audit record as it leaves this crate, and the sink that takes it.
 
 use super::event::{Event, Outcome};
-use consigner_rules::AuditEntry;
+use consigner_rules::{AuditEntry, Epoch, Moment, Slot};
 use futures::future::BoxFuture;
+use serde::Deserialize;
+use std::ops::ControlFlow;
 
 /// The target of audit records in the log, for filters.
 pub const TARGET: &str = "audit";
@@ -28,6 +30,31 @@ pub trait AuditSink: Send + Sync {
 
     /// Writes a record and resolves once it is on disk. After an error it may or may not be.
     fn keep(&self, line: AuditEntry) -> BoxFuture<'_, Result<(), String>>;
+
+    /// Passes the stored lines to `take` until it breaks, oldest first, starting at `since_ms` or earlier. Returns how
+    /// many were unreadable. Blocks on the disk.
+    fn read(&self, _since_ms: u64, _take: &mut dyn FnMut(StoredLine) -> ControlFlow<()>) -> Result<u64, String> {
+        Err("the node keeps no audit log (audit.enabled)".to_owned())
+    }
+}
+
+/// A line of the audit log, as it is read back.
+#[derive(Debug, Clone, Default, Deserialize)]
+#[serde(default)]
+pub struct StoredLine {
+    pub(crate) time_ms: u64,
+    /// `event`, or the kind of a line that the log wrote about itself.
+    pub(crate) kind: String,
+    /// The cause of a checkpoint.
+    pub(crate) why: String,
+    pub(crate) identity: String,
+    pub(crate) operation: String,
+    pub(crate) key: Option<String>,
+    pub(crate) slot: Option<Slot>,
+    pub(crate) epoch: Option<Epoch>,
+    pub(crate) log_index: Option<u64>,
+    pub(crate) outcome: String,
+    pub(crate) reason: String,
 }
 
 /// Bytes of a reason that are kept: a path that somebody asked for, or a refusal that quotes it, may have 64 KiB.
@@ -38,7 +65,13 @@ const IDENTITY_BYTES_MAX: usize = 256;
 
 /// The event as it is stored, at the current time.
 pub(super) fn entry(event: &Event<'_>) -> AuditEntry {
-    let Event { actor, operation, key, log_index, outcome, reason } = *event;
+    let Event { actor, operation, key, moment, log_index, outcome, reason } = *event;
+    let (slot, epoch) = match moment {
+        Some(Moment::Slot(slot)) => (Some(slot), None),
+        Some(Moment::Epoch { epoch, .. }) => (None, Some(epoch)),
+        None => (None, None),
+    };
+
     AuditEntry {
         time_ms: consigner_base::time::now_ms(),
         door: actor.door,
@@ -50,6 +83,8 @@ pub(super) fn entry(event: &Event<'_>) -> AuditEntry {
         log_index,
         outcome: outcome.name(),
         reason: cut(reason, REASON_BYTES_MAX).to_owned(),
+        slot,
+        epoch,
     }
 }
 
@@ -90,7 +125,8 @@ mod tests {
         let actor = Actor::node().at("api");
         let key = PublicKey([3; 48]);
         let signed = Operation::Sign(Some(SigningType::VoluntaryExit));
-        let event = Event { log_index: Some(9), ..Event::new(&actor, signed, Outcome::Done, "why").about(Some(&key)) };
+        let event = Event::new(&actor, signed, Outcome::Done, "why").about(Some(&key));
+        let event = Event { log_index: Some(9), moment: Some(Moment::Slot(5)), ..event };
         let line = entry(&event);
         assert!(line.time_ms > 1_600_000_000_000);
         let expected = AuditEntry {
@@ -104,6 +140,8 @@ mod tests {
             log_index: Some(9),
             outcome: "done",
             reason: "why".to_owned(),
+            slot: Some(5),
+            epoch: None,
         };
         assert_eq!(line, expected);
     }

@@ -17,5 +17,5 @@ mod rate_limit;
 
 pub use auditor::{Auditor, DurableWrite};
 pub use event::{Actor, Event, Operation, Outcome, Proof};
-pub use line::{AuditError, AuditSink, TARGET};
+pub use line::{AuditError, AuditSink, StoredLine, TARGET};
 pub use rate_limit::AuditRateLimit;

@@ -16,6 +16,9 @@ const STRANGERS: RateLimit = RateLimit { burst: 100, per_second: 1 };
 /// lasting flood writes some 250 MB a day.
 const CLIENTS: RateLimit = RateLimit { burst: 10_000, per_second: 5 };
 
+/// Shows the first minutes of an outage for ten thousand validators. A lasting flood writes some 50 MB a day.
+const OUTAGES: RateLimit = RateLimit { burst: 10_000, per_second: 1 };
+
 /// All callers together may write so many times what one may.
 const CALLERS_AT_FULL_RATE: u32 = 4;
 
@@ -35,8 +38,10 @@ pub enum AuditRateLimit {
     /// Denied calls of administrators and key managers. Kept apart so that a flood of denied sign requests cannot hide
     /// them.
     Administration,
-    /// Signatures that could not be made.
+    /// Blocks, exits, deposits and registrations that could not be signed.
     Failed,
+    /// Other duties that could not be signed. Kept apart so that they cannot hide a block.
+    Missed,
     /// Requests refused by slashing protection, or meant for another chain.
     Slashable,
     /// Blocks and exits that were signed.
@@ -57,6 +62,7 @@ impl AuditRateLimit {
             Self::TooMany => "calls beyond a rate",
             Self::Administration => "denied calls of administrators and key managers",
             Self::Failed => "signatures that could not be made",
+            Self::Missed => "duties that could not be signed",
             Self::Slashable => "requests that slashing protection refused",
             Self::Signed => "blocks and exits that were signed",
             Self::Registered => "registrations and deposits that were signed",
@@ -65,7 +71,18 @@ impl AuditRateLimit {
     }
 
     const fn rate(self) -> RateLimit {
-        if matches!(self, Self::Slashable | Self::Signed | Self::Registered) { CLIENTS } else { STRANGERS }
+        match self {
+            Self::Slashable | Self::Signed | Self::Registered => CLIENTS,
+            Self::Missed => OUTAGES,
+            Self::Connections
+            | Self::Hosts
+            | Self::Credentials
+            | Self::Denied
+            | Self::TooMany
+            | Self::Administration
+            | Self::Failed
+            | Self::Keyholder => STRANGERS,
+        }
     }
 }
 

@@ -1,7 +1,8 @@
 //! Metrics, log lines, audit records and span of one sign request. None holds a body, a refused root or a signature.
 //!
-//! The audit records every block, exit, deposit and registration, one in N other signatures, and every refusal. A client
-//! can cause all of these at will, so records and log lines are rate-limited. Nothing here waits for a disk.
+//! The audit records every block, exit, deposit and registration, one in N other signatures, and every request that gets
+//! no signature. A client can cause all of these at will, so records and log lines are rate-limited. Nothing here waits
+//! for a disk.
 
 use super::trace;
 use crate::admission::Client;
@@ -11,8 +12,13 @@ use crate::error::ApiError;
 use crate::metrics;
 use crate::overview::record::{self, Asked};
 use consigner_base::trace::annotate;
-use consigner_rules::{PublicKey, SignPermit, SignRequest, SigningType};
+use consigner_rules::{Moment, PublicKey, SignPermit, SignRequest, SigningType};
 use std::time::Instant;
+
+/// A parser's error may quote the body, which the audit must not hold.
+const MALFORMED: &str = "the request is malformed, or for an unknown fork; the client was told the details";
+
+const ABANDONED: &str = "the client hung up, or the deadline passed, before there was an answer";
 
 /// One sign request in flight. A batch is one until it is parsed, and then one for each key.
 pub(super) struct SignAttempt<'a> {
@@ -20,6 +26,7 @@ pub(super) struct SignAttempt<'a> {
     key: Option<PublicKey>,
     started: Instant,
     signing_type: Option<SigningType>,
+    moment: Option<Moment>,
     /// When it began to wait for the cluster's verdict.
     asked: Option<Instant>,
     /// The log index of the verdict.
@@ -36,12 +43,22 @@ impl<'a> SignAttempt<'a> {
                 record.text("consigner.public_key", key.to_string());
             }
         });
-        Self { client, key, started, signing_type: None, asked: None, log_index: None, is_answered: false }
+        Self {
+            client,
+            key,
+            started,
+            signing_type: None,
+            moment: None,
+            asked: None,
+            log_index: None,
+            is_answered: false,
+        }
     }
 
     /// The body was parsed.
     pub(super) fn parsed(&mut self, request: &SignRequest) {
         self.signing_type = Some(request.signing_type);
+        self.moment = request.particulars.moment;
         annotate(|record| trace::parsed(record, request));
     }
 
@@ -89,7 +106,8 @@ impl<'a> SignAttempt<'a> {
     }
 
     fn request(&self) -> Asked<'_> {
-        Asked { client: &self.client.name, key: self.key, signing_type: self.signing_type }
+        let epoch = self.moment.map(|moment| self.client.shared.app.network.epoch_at_slot(moment.slot()));
+        Asked { client: &self.client.name, key: self.key, signing_type: self.signing_type, epoch }
     }
 
     fn audit(&self, error: Option<&ApiError>) {
@@ -104,17 +122,34 @@ impl<'a> SignAttempt<'a> {
                 (Outcome::Refused, Some(AuditRateLimit::Denied))
             }
             Some(ApiError::TooMany { .. }) => (Outcome::Refused, Some(AuditRateLimit::TooMany)),
-            Some(ApiError::NotLeader { .. }) => return,
-            Some(_) if limit.is_some() => (Outcome::Failed, Some(AuditRateLimit::Failed)),
-            None | Some(_) => return,
+            None | Some(ApiError::NotLeader { .. }) => return,
+            Some(_) => (Outcome::Failed, Some(self.limit_of_failures())),
         };
+
+        let reason = match error {
+            None => "signed".to_owned(),
+            Some(ApiError::BadRequest(_)) => MALFORMED.to_owned(),
+            Some(error) => error.to_string(),
+        };
+        self.write_audit_line(outcome, &reason, limit);
+    }
+
+    fn limit_of_failures(&self) -> AuditRateLimit {
+        let is_always_recorded = self.signing_type.and_then(limit_if_always_recorded).is_some();
+        if is_always_recorded { AuditRateLimit::Failed } else { AuditRateLimit::Missed }
+    }
+
+    fn write_audit_line(&self, outcome: Outcome, reason: &str, limit: Option<AuditRateLimit>) {
+        let audit = &self.client.shared.app.audit;
         let actor = self.client.caller.actor();
-        let reason = error.map_or_else(|| "signed".to_owned(), ApiError::to_string);
-        let event = Event::new(&actor, Operation::Sign(self.signing_type), outcome, &reason);
-        let event = Event { key: self.key.as_ref(), log_index: self.log_index, ..event };
+        let event = Event::new(&actor, Operation::Sign(self.signing_type), outcome, reason);
+        let event = Event { key: self.key.as_ref(), moment: self.moment, log_index: self.log_index, ..event };
+
         match limit {
             // The log has a line of its own for these.
-            Some(AuditRateLimit::Slashable) => audit.record_unlogged_rate_limited(AuditRateLimit::Slashable, &event),
+            Some(limit @ (AuditRateLimit::Slashable | AuditRateLimit::Missed)) => {
+                audit.record_unlogged_rate_limited(limit, &event);
+            }
             Some(limit) => audit.record_rate_limited(limit, &event),
             None => audit.record(&event),
         }
@@ -147,7 +182,8 @@ impl<'a> SignAttempt<'a> {
                 tracing::debug!(key, kind, %peer, client, api_url, "redirected");
             }
             Some(failed) if failed.is_our_failure() => {
-                tracing::warn!(key, kind, %peer, client, reason = failed.to_string(), "a duty is not answered");
+                let epoch = self.request().epoch;
+                tracing::warn!(key, kind, epoch, %peer, client, reason = failed.to_string(), "a duty is not answered");
             }
             Some(other) => {
                 tracing::info!(key, kind, %peer, client, outcome = other.outcome(), error = ?other, "not signed");
@@ -183,6 +219,7 @@ impl Drop for SignAttempt<'_> {
             self.time_agreement();
             metrics::sign_abandoned(self.signing_type, self.started.elapsed());
             record::abandoned(&self.client.shared.app.cluster, self.request());
+            self.write_audit_line(Outcome::Failed, ABANDONED, Some(self.limit_of_failures()));
         }
     }
 }

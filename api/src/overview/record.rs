@@ -4,7 +4,7 @@ use crate::error::ApiError;
 use consigner_base::time::now_ms;
 use consigner_raft::Cluster;
 use consigner_raft::activity::Refusal;
-use consigner_rules::{PublicKey, SigningType, Violation};
+use consigner_rules::{Epoch, PublicKey, SigningType, Violation};
 
 /// What is known of a sign request whose caller was admitted.
 #[derive(Clone, Copy)]
@@ -13,6 +13,7 @@ pub(crate) struct Asked<'a> {
     /// `None` for a batch that was not parsed.
     pub(crate) key: Option<PublicKey>,
     pub(crate) signing_type: Option<SigningType>,
+    pub(crate) epoch: Option<Epoch>,
 }
 
 /// A request was answered.
@@ -44,6 +45,7 @@ fn refusal(cluster: &Cluster, asked: Option<Asked<'_>>) -> Refusal {
         signing_type: asked.and_then(|asked| Some(asked.signing_type?.name().to_owned())),
         pubkey: asked.and_then(|asked| asked.key),
         client: asked.map(|asked| asked.client.to_owned()),
+        epoch: asked.and_then(|asked| asked.epoch),
         ..Refusal::default()
     }
 }

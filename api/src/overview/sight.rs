@@ -48,6 +48,7 @@ impl<'a> Sight<'a> {
             sees_client && reaches(AdminVerb::HistoryExport) && (refusal.pubkey.is_some() || self.sees_every_key());
         Refusal {
             pubkey: refusal.pubkey.filter(|_| sees_key),
+            epoch: refusal.epoch.filter(|_| sees_reason),
             client: refusal.client.clone().filter(|_| sees_client),
             reason: refusal.reason.clone().filter(|_| sees_reason),
             ..refusal.clone()

@@ -1,6 +1,6 @@
 //! The sections of the page below the verdict.
 
-use super::parts::{card, icon, key, state, when};
+use super::parts::{card, explanation, icon, key, state, when};
 use super::plot;
 use crate::overview::Document;
 use crate::overview::words::{count, number, span};
@@ -118,7 +118,7 @@ fn refusal(refusal: &Refusal, overview: &Overview) -> Markup {
             @if let Some(reason) = &refusal.reason { p { (reason) } }
             p.note {
                 (refusal.signing_type.as_deref().unwrap_or("Request"))
-                @if let Some(pubkey) = &refusal.pubkey { " for " (key(pubkey)) }
+                @if let Some(pubkey) = &refusal.pubkey { " for " (explanation(pubkey, refusal.epoch, &key(pubkey))) }
                 @if let Some(client) = &refusal.client { " from " bdi { (client) } }
                 " at " bdi { (overview.name_of(refusal.node)) }
             }
@@ -162,8 +162,10 @@ fn idle(label: &str, validators: &[IdleValidator], now_ms: u64) -> Markup {
             tbody {
                 @for validator in validators {
                     @let time_ms = validator.last_time.as_deref().and_then(consigner_base::time::parse);
+                    @let first_missed = validator.last_epoch.filter(|_| validator.reason == IdleReason::Stopped);
+                    @let first_missed = first_missed.map(|last| last.saturating_add(1));
                     tr {
-                        th scope="row" { (key(&validator.pubkey)) }
+                        th scope="row" { (explanation(&validator.pubkey, first_missed, &key(&validator.pubkey))) }
                         td.number {
                             @match (validator.reason, time_ms) {
                                 (IdleReason::Never, _) => "never",

@@ -1,13 +1,14 @@
 //! `GET /admin/status`: the overview as one page that needs nothing else. Its script only keeps it current.
 
 mod cards;
+mod duty;
 mod parts;
 mod plot;
 
 use crate::admission::Admin;
 use crate::error::ApiError;
 use crate::overview::{Document, gather};
-use crate::wire::{Finding, Level, path};
+use crate::wire::{DutyReport, Finding, Level, path};
 use axum::response::{Html, IntoResponse as _, Redirect, Response};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -34,14 +35,22 @@ static POLICY: LazyLock<String> = LazyLock::new(|| {
 });
 
 pub(crate) async fn get(admin: Admin) -> Result<Response, ApiError> {
-    let page = page(&gather(admin).await?);
+    Ok(respond(page(&gather(admin).await?)))
+}
+
+/// The page that explains a duty.
+pub(crate) fn of_duty(report: &DutyReport) -> Response {
+    respond(duty::page(report, STYLE))
+}
+
+fn respond(page: Markup) -> Response {
     let headers = [
         (CONTENT_SECURITY_POLICY, POLICY.as_str()),
         (X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (CACHE_CONTROL, "no-store"),
         (REFERRER_POLICY, "no-referrer"),
     ];
-    Ok((headers, Html(page.into_string())).into_response())
+    (headers, Html(page.into_string())).into_response()
 }
 
 /// Leads a browser to the page. For every other client the path does not exist.

@@ -2,7 +2,7 @@
 
 use crate::overview::Document;
 use crate::overview::words::relative;
-use crate::wire::Level;
+use crate::wire::{Level, path};
 use consigner_base::time::format_ms;
 use consigner_rules::PublicKey;
 use maud::{Markup, html};
@@ -56,6 +56,12 @@ pub(super) fn when(time_ms: u64, now_ms: u64) -> Markup {
 /// The whole key, to be found and copied; the style sheet cuts it off.
 pub(super) fn key(key: &PublicKey) -> Markup {
     html! { code.key title=(key) { (key) } }
+}
+
+/// A link to what became of a validator's duties in an epoch, by default the last one.
+pub(super) fn explanation(key: &PublicKey, epoch: Option<u64>, label: &Markup) -> Markup {
+    let epoch = epoch.map(|epoch| format!("&epoch={epoch}")).unwrap_or_default();
+    html! { a href={ (path::EXPLAIN_PAGE) "?pubkey=" (key) (epoch) } title="Explain" { (label) } }
 }
 
 /// A clause as a sentence. A member's name keeps its spelling.

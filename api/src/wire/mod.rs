@@ -5,6 +5,7 @@
 
 mod archive;
 mod cluster;
+mod duty;
 mod history;
 mod keyholder;
 mod keys;
@@ -14,6 +15,7 @@ mod policy;
 
 pub use archive::*;
 pub use cluster::*;
+pub use duty::*;
 pub use history::*;
 pub use keyholder::*;
 pub use keys::*;

@@ -38,6 +38,10 @@ pub const HISTORY_EXPORT: &str = "/admin/v1/history/export";
 pub const HISTORY_IMPORT: &str = "/admin/v1/history/import";
 /// `GET`: `Page`.
 pub const HISTORY_RECORDED: &str = "/admin/v1/history/recorded";
+/// `GET` with `?pubkey=` and `slot=` or `epoch=`: `DutyReport`.
+pub const HISTORY_EXPLAIN: &str = "/admin/v1/history/explain";
+/// `GET`: the same as a page.
+pub const EXPLAIN_PAGE: &str = "/admin/explain";
 /// `GET`: `Watermarks`.
 pub const WATERMARKS: &str = "/admin/v1/history/watermarks";
 /// `POST` `RaiseWatermarks`: `Raised`.

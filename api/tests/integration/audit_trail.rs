@@ -92,6 +92,20 @@ fn registration() -> Value {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_duty_that_fails_is_a_line_with_its_epoch_and_without_its_body() {
+    let (_node, router, sink) = node(0).await;
+
+    let stranger = sign_path(&interop_secret(1).public_key());
+    assert_eq!(post(&stranger, attestation(EPOCH, EPOCH + 1, 1).to_string()).through(&router).await.status, 404);
+    assert_eq!(sign(&json!({"type": "a secret"})).through(&router).await.status, 400);
+
+    let [unknown, malformed] = sink.take().try_into().unwrap();
+    assert_eq!((unknown.operation, unknown.outcome, unknown.epoch), ("ATTESTATION", "failed", Some(EPOCH + 1)));
+    assert_eq!((malformed.operation, malformed.outcome), ("sign", "failed"));
+    assert!(!malformed.reason.contains("secret"), "{malformed:?}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn signatures_that_are_more_than_a_duty_are_lines_and_duties_are_not() {
     let (_node, router, sink) = node(0).await;
     for (body, expected) in [

@@ -220,6 +220,10 @@ impl ArchiveAccess for Archive {
         panic!("an import does not ask")
     }
 
+    fn of_duty(&self, _: PublicKey, _: std::ops::RangeInclusive<u64>, _: u64) -> ArchiveCall<'_, Vec<Recorded>> {
+        panic!("an import does not ask")
+    }
+
     fn complete_after(&self) -> ArchiveCall<'_, u64> {
         panic!("an import does not ask")
     }

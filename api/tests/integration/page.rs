@@ -194,3 +194,44 @@ async fn another_site_may_link_to_the_page_and_do_nothing_else() {
     }
     assert_eq!(get("/admin/v1/cluster/join-tokens").by("admin").of(&node).await.json()["data"], json!([]));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_refusal_links_to_its_explanation_which_needs_the_rights_for_keys_and_clients() {
+    let node = node().await;
+    let anybody = router(node.app_with(|app| app.clients = ClientPolicy::AnyAccepted));
+    for (head, status) in [(1, 200), (2, 412)] {
+        assert_eq!(vote(0, head).by("<script>").through(&anybody).await.status, status);
+    }
+    let link = |number| format!("/admin/explain?pubkey={}&epoch={}", key(number), EPOCH + 1);
+
+    let status_page = get(PAGE).by("admin").of(&node).await.body;
+    assert!(status_page.contains(&link(0).replace('&', "&amp;")), "{status_page}");
+    assert!(status_page.contains(&format!("/admin/explain?pubkey={}\"", key(1))), "an idle validator: {status_page}");
+
+    let page = get(&link(0)).by("admin").of(&node).await;
+    assert!(page.headers.contains_key(CONTENT_SECURITY_POLICY));
+    assert!(page.body.contains("Attestation: signed") && page.body.contains("client &lt;script&gt;"), "{}", page.body);
+
+    let roles = format!(
+        "  own: {{keys: [\"{0}\"], operations: [admin.history-export, admin.policy-read]}}\n  \
+         exports: {{keys: all, operations: [admin.history-export]}}\n",
+        key(0)
+    );
+    let clients = ["own", "exports"]
+        .map(|name| format!("  - {{name: {name}, certificate: {{common-name: {name}}}, roles: [{name}]}}\n"));
+    node.applied(&policy(&roles, &clients.concat())).await;
+    for (caller, number, status) in [("own", 0, 200), ("own", 1, 403), ("exports", 0, 403)] {
+        let answer = get(&link(number)).by(caller).through(&anybody).await;
+        assert_eq!(answer.status, status, "{caller} {number}: {}", answer.body);
+    }
+
+    for query in
+        ["", "?pubkey=0x12", &format!("?pubkey={}&slot=1&epoch=1", key(0)), &format!("?pubkey={}&slot=-1", key(0))]
+    {
+        assert_eq!(
+            get(&format!("/admin/v1/history/explain{query}")).by("admin").of(&node).await.status,
+            400,
+            "{query}"
+        );
+    }
+}

@@ -9,6 +9,7 @@ use consigner_storage::audit::{AuditError, read_lines};
 use serde::Deserialize;
 use serde_json::Value;
 use std::collections::VecDeque;
+use std::ops::ControlFlow;
 use std::path::PathBuf;
 
 #[derive(Debug, Args)]
@@ -97,6 +98,7 @@ pub(super) fn main(args: &ShowArgs) -> CommandResult {
                 selected += 1;
                 keep_newest(&mut newest, (line.time_ms, text.to_owned()), args.last);
             }
+            ControlFlow::Continue(())
         });
         let withheld =
             read.map_err(|error| if matches!(error, AuditError::Nothing(_)) { usage(error) } else { failed(error) })?;
@@ -147,6 +149,7 @@ pub(super) fn sentence(text: &str) -> String {
     }
     parts.push(who);
     parts.extend(line["key"].as_str().map(|key| format!("key {}", escaped(key))));
+    parts.extend(["slot", "epoch"].iter().filter_map(|name| Some(format!("{name} {}", line[name].as_u64()?))));
     parts.extend(line["log_index"].as_u64().map(|index| format!("log {index}")));
     let reason = word("reason");
     let reason = if reason.is_empty() { reason } else { format!(": {reason}") };

@@ -1,7 +1,8 @@
-//! `consigner history export|import|watermark`: what validators have signed, on a live cluster.
+//! `consigner history explain|export|import|watermark`: what validators have signed, on a live cluster.
 
 mod chosen;
 mod complete;
+mod explain;
 mod export;
 mod files;
 mod import;
@@ -31,12 +32,15 @@ pub struct HistoryArgs {
 }
 
 const EXAMPLES: &str = "Examples:
-  consigner history export --dir ./consigner-dev --to history.json
-  consigner history import --dir ./consigner-dev --from history.json
-  consigner history watermark show --dir ./consigner-dev";
+  consigner history explain --dir cluster --pubkey 0x93247f.. --slot 13100007
+  consigner history export --dir cluster --to history.json
+  consigner history import --dir cluster --from history.json
+  consigner history watermark show --dir cluster";
 
 #[derive(Debug, Subcommand)]
 enum HistoryCommand {
+    /// Explain a validator's duty: signed, refused, failed or never asked for, and why
+    Explain(explain::ExplainArgs),
     /// Write an interchange file (EIP-3076): the minimal one, or everything that was recorded
     Export(export::ExportArgs),
     /// Merge an interchange file, or the database of Web3Signer; watermarks only rise
@@ -48,6 +52,7 @@ enum HistoryCommand {
 /// Runs the command.
 pub async fn main(args: HistoryArgs) -> CommandResult {
     match args.command {
+        HistoryCommand::Explain(args) => explain::main(&args).await,
         HistoryCommand::Export(args) => export::main(&args).await,
         HistoryCommand::Import(args) => import::main(*args).await,
         HistoryCommand::Watermark(args) => watermark::main(args).await,

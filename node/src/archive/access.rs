@@ -9,10 +9,12 @@ use consigner_api::{ArchiveAccess, ArchiveAccessError, ArchiveCall};
 use consigner_base::time::now_ms;
 use consigner_raft::{Cluster, Recorded};
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
-use consigner_rules::{HistoryImport, PublicKey};
+use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
+use consigner_storage::archive::filter::RowFilter;
 use consigner_storage::archive::{
     Archive, ArchiveDb, ArchiveError, ArchivedCluster, ErrorKind, ServerProof, check_network,
 };
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Mutex, mpsc, oneshot};
@@ -29,6 +31,9 @@ const PANIC_PAUSE: Duration = Duration::from_secs(60);
 
 /// Rows per query of an export: a few megabytes.
 const READ_ROWS: usize = 10_000;
+
+/// Rows about one duty: a client that keeps retrying adds a refusal each time.
+const DUTY_ROWS_MAX: usize = 10_000;
 
 /// The name of an export's connection in `pg_stat_activity`.
 const READER: &str = "consigner history export";
@@ -172,6 +177,25 @@ impl ArchiveAccess for DatabaseArchive {
                 after = last.index;
                 read += found.len();
                 add_entries(&mut entries, found);
+            }
+            Ok(entries)
+        })
+    }
+
+    fn of_duty(&self, key: PublicKey, slots: RangeInclusive<Slot>, epoch: Epoch) -> ArchiveCall<'_, Vec<Recorded>> {
+        Box::pin(async move {
+            let filter = RowFilter {
+                public_key: Some(key),
+                slots: Some(slots),
+                epochs: Some(epoch..=epoch),
+                max: DUTY_ROWS_MAX,
+                ..RowFilter::default()
+            };
+
+            let (mut archive, _) = self.connect_complete().await?;
+            let mut entries = Vec::new();
+            for cluster in archive.clusters().await.map_err(away)? {
+                add_entries(&mut entries, archive.show(&cluster, &filter).await.map_err(away)?);
             }
             Ok(entries)
         })

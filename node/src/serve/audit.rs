@@ -6,16 +6,19 @@
 mod opening;
 
 use crate::config::AuditConfig;
-use consigner_api::audit::AuditSink;
+use consigner_api::audit::{AuditSink, StoredLine};
+use consigner_base::error::one_line;
 use consigner_raft::Cluster;
 use consigner_rules::command::{AuditAnchor, Rejection};
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{AuditEntry, Command, Outcome};
-use consigner_storage::audit::Lookup;
+use consigner_storage::audit::{Lookup, read_lines};
 use consigner_storage::{AuditError, AuditOptions};
 use futures::future::{self, BoxFuture};
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 use opening::LazyLog;
+use std::ops::ControlFlow;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -50,6 +53,7 @@ const ANCHORED: &str = "consigner_audit_anchored_sequence";
 /// The audit of this node.
 pub struct NodeAudit {
     log: Arc<LazyLog>,
+    dir: PathBuf,
     node: u64,
     /// A change was recorded.
     changed: Arc<Notify>,
@@ -69,7 +73,7 @@ impl NodeAudit {
             ..AuditOptions::new(audit.dir.clone(), node, cluster_id.0)
         };
         let log = LazyLog::open(options, REOPEN_PAUSE)?;
-        Ok(Arc::new(Self { log, node, changed: Arc::default(), anchored: AtomicU64::new(0) }))
+        Ok(Arc::new(Self { log, dir: audit.dir.clone(), node, changed: Arc::default(), anchored: AtomicU64::new(0) }))
     }
 
     /// Compares the chain with the cluster's anchors once, then keeps anchoring it until cancelled.
@@ -212,6 +216,13 @@ impl AuditSink for NodeAudit {
             Ok(log) => log.append(entry),
             Err(_not_open) => self.log.leave_out(),
         }
+    }
+
+    fn read(&self, since_ms: u64, take: &mut dyn FnMut(StoredLine) -> ControlFlow<()>) -> Result<u64, String> {
+        if self.log.stats().failing {
+            return Err("the node cannot write its audit log".to_owned());
+        }
+        read_lines(&self.dir, Some(since_ms), |line, _| take(line)).map_err(|error| one_line(&error))
     }
 
     fn keep(&self, entry: AuditEntry) -> BoxFuture<'_, Result<(), String>> {

@@ -143,6 +143,7 @@ impl Node {
         start_import(&config, app.clone(), &readiness, &background);
         let telling = starting::tell_until_ready(app.clone(), readiness.clone(), begun);
         tokio::spawn(background.clone().run_until_cancelled_owned(telling));
+        start_availability_records(&app, &readiness, &background, &on_fatal);
         spawn_essential("reads key sources", sources.run(), &background, &on_fatal);
         let Listeners { clients, peer, metrics } = listeners;
         let mut tls: Vec<_> =

@@ -128,6 +128,7 @@ impl Cluster {
             disk: DiskGuard::new(options.disk, options.data_dir),
             outbox: OutboxGuard::new(options.outbox),
             activity: ActivityLog::new(consigner_base::time::now_ms()),
+            on_audit_search: std::sync::OnceLock::new(),
             recovered: std::sync::Mutex::new(Some(recovered)),
             tasks: Tasks::new(options.on_fatal),
         }));

@@ -190,6 +190,7 @@ impl PeerService {
             wire::HOLDINGS => answer(&cluster.holdings()),
             wire::FLOOR_DUE => answer(&(from.is_member && cluster.take_floor(read(&body)?).await)),
             wire::KEYHOLDER if from.is_member => answer(&cluster.answer_for_keyholder(from.node, read(&body)?).await),
+            wire::AUDIT_SEARCH if from.is_member => answer(&cluster.search_audit_here(read(&body)?).await),
             wire::WHO => answer(&()),
             wire::RESTORED => match cluster.restored_here().await {
                 Ok(restored) => answer(&restored),

@@ -104,6 +104,8 @@ pub const RESTORED: &str = "/cluster/restored";
 pub const RECORDED: &str = "/cluster/recorded";
 /// A question of one keyholder to another. Unknown to 0.1 before there were keyholders.
 pub const KEYHOLDER: &str = "/cluster/keyholder";
+/// A search of a member's audit log. Unknown to the released builds of 0.1.
+pub const AUDIT_SEARCH: &str = "/cluster/audit-search";
 
 /// An append together with what its follower needs to notice a leader that lost its disk.
 #[derive(Debug, Clone, Serialize, Deserialize)]

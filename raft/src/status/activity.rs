@@ -63,6 +63,9 @@ pub struct Refusal {
     pub client: Option<String>,
     /// What the caller was told.
     pub reason: Option<String>,
+    /// The epoch of the message, if it has one; earlier versions do not report it.
+    #[serde(default)]
+    pub epoch: Option<u64>,
 }
 
 /// A leader that took office.

@@ -1,6 +1,7 @@
 //! The status of this node and of the other members.
 
 pub mod activity;
+mod audit_search;
 pub mod description;
 mod readiness;
 pub mod telemetry;

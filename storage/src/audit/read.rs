@@ -1,5 +1,6 @@
 //! Reads lines back without verifying the chain.
 
+use std::ops::ControlFlow;
 use std::path::Path;
 
 use serde::de::DeserializeOwned;
@@ -24,13 +25,14 @@ pub enum Lookup {
     Missing,
 }
 
-/// Passes each line to `take`, parsed and as text, oldest first. Files that end before `since_ms` are skipped.
+/// Passes each line to `take`, parsed and as text, oldest first, until it breaks. Files that end before `since_ms` are
+/// skipped.
 ///
 /// Returns how many lines were withheld because they are unreadable or do not match their own hash.
 pub fn read_lines<T: DeserializeOwned>(
     dir: &Path,
     since_ms: Option<u64>,
-    mut take: impl FnMut(T, &str),
+    mut take: impl FnMut(T, &str) -> ControlFlow<()>,
 ) -> Result<u64, AuditError> {
     let dir = Directory::new(&RealDisk, dir);
     let numbers = if dir.path.is_dir() { files::list(dir)? } else { Vec::new() };
@@ -50,7 +52,11 @@ pub fn read_lines<T: DeserializeOwned>(
     for number in numbers {
         for raw in LineReader::open(dir, *number)? {
             match raw?.parse().map(|record| (serde_json::from_str(record.text), record.text)) {
-                Ok((Ok(line), text)) => take(line, text),
+                Ok((Ok(line), text)) => {
+                    if take(line, text).is_break() {
+                        return Ok(withheld);
+                    }
+                }
                 Ok((Err(_), _)) | Err(_) => withheld += 1,
             }
         }

@@ -169,6 +169,12 @@ fn shown(place: &Place, key: PublicKey) {
     let epoch = rows[2]["target_epoch"].as_str().unwrap();
     let (exit, stdout, _) = archive(&Place::on_reader(&reader, &["show"], &["--epoch", epoch]));
     assert!(exit == 0 && stdout.contains("signed attestation") && stdout.lines().count() == 2, "{stdout}");
+
+    // The nodes have purged the row, so this answer comes from the database.
+    let (exit, stdout, stderr) =
+        output(&["history", "explain", "--dir", &place.dev(), "--pubkey", &key, "--epoch", epoch]);
+    assert!(exit == 0 && stdout.contains("Attestation: signed"), "{stdout}{stderr}");
+
     let (exit, _, stderr) = archive(&Place::on_reader(&reader, &["show"], &["--client", "nobody"]));
     assert!(exit == 0 && stderr.contains("no row fits"), "{stderr}");
 }

@@ -2,6 +2,7 @@
 
 mod access;
 mod credentials;
+mod explain;
 mod files;
 mod first_cluster;
 mod machines;

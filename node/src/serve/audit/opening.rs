@@ -177,7 +177,11 @@ mod tests {
         }
         slot.close();
         let mut shown = Vec::new();
-        read_lines(&record, None, |line: serde_json::Value, _| shown.push(line)).unwrap();
+        let keep = |line: serde_json::Value, _: &str| {
+            shown.push(line);
+            std::ops::ControlFlow::Continue(())
+        };
+        read_lines(&record, None, keep).unwrap();
         shown.retain(|line| line["kind"] == "event");
         assert!(shown.len() == 1 && shown[0].to_string().contains("1 lines were left out"), "{shown:?}");
     }

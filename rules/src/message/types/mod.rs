@@ -197,7 +197,7 @@ impl SigningType {
     }
 
     /// The type of this name or alias, in any case, as Web3Signer reads it.
-    pub(super) fn by_name(text: &str) -> Option<Self> {
+    pub fn by_name(text: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|known| known.names().iter().any(|name| name.eq_ignore_ascii_case(text)))
     }
 }

@@ -65,6 +65,7 @@ fn entry(number: u64) -> AuditEntry {
         log_index: Some(number),
         outcome: if number.is_multiple_of(4) { "refused" } else { "done" },
         reason: format!("reason {number}"),
+        ..AuditEntry::default()
     }
 }
 

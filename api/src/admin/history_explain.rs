@@ -1,0 +1,58 @@
+//! `GET /admin/v1/history/explain?pubkey=KEY[&slot=N|&epoch=N]`, and the same as a page.
+
+use super::history_query::{decimal, pairs};
+use crate::admission::Admin;
+use crate::admission::key_access::KeyAccess;
+use crate::duty::{self, When};
+use crate::error::ApiError;
+use crate::json::Json;
+use crate::wire::DutyReport;
+use axum::extract::RawQuery;
+use axum::response::Response;
+use consigner_rules::PublicKey;
+use consigner_rules::policy::{AdminVerb, Operation};
+
+pub(crate) async fn get(admin: Admin, RawQuery(query): RawQuery) -> Result<Json<DutyReport>, ApiError> {
+    Ok(Json(report(admin, query).await?))
+}
+
+pub(crate) async fn page(admin: Admin, RawQuery(query): RawQuery) -> Result<Response, ApiError> {
+    Ok(crate::page::of_duty(&report(admin, query).await?))
+}
+
+async fn report(admin: Admin, query: Option<String>) -> Result<DutyReport, ApiError> {
+    let (pubkey, when) = parse(query.as_deref().unwrap_or_default()).map_err(ApiError::BadRequest)?;
+    check_permissions(&admin, pubkey)?;
+
+    let report = duty::explain(&admin.app, pubkey, when).await?;
+
+    // The search takes seconds, in which the policy may change.
+    admin.recheck_locally()?;
+    check_permissions(&admin, pubkey)?;
+    Ok(report)
+}
+
+/// The report quotes the key's records, and names clients.
+fn check_permissions(admin: &Admin, pubkey: PublicKey) -> Result<(), ApiError> {
+    admin.key_access()?.all_of(&[pubkey])?;
+    KeyAccess::new(admin.authorizer(), Operation::Admin(AdminVerb::PolicyRead)).all_of(&[pubkey])
+}
+
+fn parse(query: &str) -> Result<(PublicKey, When), String> {
+    let mut pubkey = None;
+    let mut when = None;
+
+    for (name, value) in pairs(query) {
+        match name {
+            "pubkey" if pubkey.is_none() => {
+                pubkey =
+                    Some(value.parse().map_err(|why| format!("pubkey: {value:?} is not a BLS public key: {why}"))?);
+            }
+            "slot" if when.is_none() => when = Some(When::Slot(decimal(name, value)?)),
+            "epoch" if when.is_none() => when = Some(When::Epoch(decimal(name, value)?)),
+            _ => return Err(format!("unexpected query parameter {name:?}: give one pubkey, and one slot or epoch")),
+        }
+    }
+
+    Ok((pubkey.ok_or("the query parameter pubkey is missing")?, when.unwrap_or(When::LastEpoch)))
+}

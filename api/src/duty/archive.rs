@@ -1,0 +1,258 @@
+//! What the archive says about a duty: this node's own rows, and the database for those that have left the node.
+
+use super::question::Question;
+use crate::app::App;
+use crate::archive::ArchiveAccess;
+use crate::error::ApiError;
+use crate::offload::compute;
+use crate::wire::DutyEvent;
+use consigner_base::error::one_line;
+use consigner_base::time::{format_ms, format_with_millis};
+use consigner_raft::{Cluster, Recorded, RecordedError};
+use consigner_rules::{AgreedDuty, Change, State, Violation};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+use tokio::sync::SemaphorePermit;
+
+/// Entries that are read at one time; each has at most 256 KiB.
+const ENTRIES_AT_ONCE: usize = 128;
+
+/// The length of each list. A client that keeps retrying adds a refusal each time.
+const ITEMS_MAX: usize = 64;
+
+const DATABASE_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(super) struct ArchiveEvidence {
+    pub is_key_held: bool,
+    /// When the cluster was formed, if this node still has that row.
+    pub formed_ms: Option<u64>,
+    /// The decisions about the duty, oldest first.
+    pub records: Vec<Record>,
+    /// Changes of the key and its floors.
+    pub events: Vec<DutyEvent>,
+    /// The seconds in which the cluster signed for any validator, ascending.
+    pub active_seconds: Vec<u64>,
+    /// Blocks and attestations of other validators while the duty was due.
+    pub signed_for_others: u64,
+    /// Why a signature may be missing here, as a clause.
+    pub gap: Option<String>,
+    /// The validator's signatures so far, which a refusal may be based on.
+    pub signed: Vec<Record>,
+}
+
+/// A message that the cluster signed or refused.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(super) struct Record {
+    pub time_ms: u64,
+    pub log_index: u64,
+    pub node: Option<u64>,
+    pub client: String,
+    pub duty: AgreedDuty,
+    pub violation: Option<Violation>,
+    /// The signature that it conflicts with, in words.
+    pub conflicts_with: Option<String>,
+}
+
+/// `turn` is held until the disk is read, even if the request is dropped.
+pub(super) async fn search(
+    app: &Arc<App>,
+    question: Question,
+    turn: SemaphorePermit<'static>,
+) -> Result<ArchiveEvidence, ApiError> {
+    let cluster = app.cluster.clone();
+    let (mut evidence, _turn) = compute(move || (search_this_node(&cluster, &question), turn)).await?;
+
+    if let Some(database) = app.archive.as_deref().filter(|_| evidence.gap.is_some()) {
+        let search = tokio::time::timeout(DATABASE_TIMEOUT, search_database(database, &question, &mut evidence)).await;
+        evidence.gap = search.unwrap_or_else(|_| Err("the archive's database does not answer".to_owned())).err();
+    }
+
+    let (is_key_held, may_be_signed) =
+        app.cluster.read(|state| (state.holds(&question.pubkey), has_reached(state, &question)));
+    Ok(ArchiveEvidence { is_key_held, gap: evidence.gap.take().filter(|_| may_be_signed), ..evidence })
+}
+
+/// Whether the validator's watermarks have reached the duty. If not, it was never signed, whatever rows are missing.
+fn has_reached(state: &State, question: &Question) -> bool {
+    state.validators().find(|(key, _)| **key == question.pubkey).is_some_and(|(_, validator)| {
+        validator.history.attestation.is_some_and(|mark| mark.max_target >= question.epoch)
+            || validator.history.block.is_some_and(|mark| mark.max_slot >= question.first_slot)
+    })
+}
+
+fn search_this_node(cluster: &Cluster, question: &Question) -> ArchiveEvidence {
+    let mut evidence = ArchiveEvidence::default();
+    if let Err(error) = read_rows(cluster, question, &mut evidence) {
+        evidence.gap = Some(format!("the archive of this node cannot be read: {}", one_line(&error)));
+    }
+    evidence
+}
+
+fn read_rows(cluster: &Cluster, question: &Question, evidence: &mut ArchiveEvidence) -> Result<(), RecordedError> {
+    let started = Instant::now();
+    let last_index = cluster.applied_index();
+
+    let first = cluster.recorded_after(cluster.recorded_since()?.min(last_index), 1)?.pop();
+    let is_first_ever = |entry: &&Recorded| matches!(entry.changes.first(), Some(Change::ClusterInitialised(_)));
+    evidence.formed_ms = first.as_ref().filter(is_first_ever).map(|entry| entry.proposed_at_ms);
+
+    let begins_ms = first.map_or(question.now_ms, |entry| entry.proposed_at_ms);
+    if evidence.formed_ms.is_none() && begins_ms > question.searched.from_ms {
+        evidence.gap = Some(format!("the archive of this node begins at {}", format_ms(begins_ms)));
+    }
+
+    let mut after = last_index_before(cluster, question.searched.from_ms, last_index)?;
+    while after < last_index {
+        let entries = cluster.recorded_after(after, ENTRIES_AT_ONCE)?;
+        let Some(&Recorded { index, proposed_at_ms, .. }) = entries.last() else { break };
+        entries.iter().for_each(|entry| evidence.add(entry, question));
+        after = index;
+
+        if question.is_out_of_time(started, proposed_at_ms) {
+            if proposed_at_ms < question.searched.to_ms {
+                evidence.gap =
+                    Some(format!("the search of the archive ran out of time at {}", format_ms(proposed_at_ms)));
+            }
+            break;
+        }
+    }
+    Ok(())
+}
+
+/// Bisects the log. Its times rise with its indexes, but for the seconds by which clocks differ.
+fn last_index_before(cluster: &Cluster, time_ms: u64, last_index: u64) -> Result<u64, RecordedError> {
+    let mut low = 0;
+    let mut high = last_index;
+
+    while low < high {
+        let middle = low + (high - low) / 2;
+        match cluster.recorded_after(middle, 1)?.pop() {
+            Some(entry) if entry.proposed_at_ms < time_ms => low = entry.index,
+            Some(_) | None => high = middle,
+        }
+    }
+    Ok(low)
+}
+
+/// Adds the database's rows. The error says why some may still be missing.
+async fn search_database(
+    database: &dyn ArchiveAccess,
+    question: &Question,
+    evidence: &mut ArchiveEvidence,
+) -> Result<(), String> {
+    let entries = database.of_duty(question.pubkey, question.slots(), question.epoch).await;
+    for entry in entries.map_err(|error| error.to_string())? {
+        evidence.add(&entry, question);
+    }
+    evidence.records.sort_by_key(|record| record.time_ms);
+
+    match database.complete_after().await.map_err(|error| error.to_string())? {
+        0 => Ok(()),
+        _ => Err("the archive's database has gaps, which `consigner archive status` lists".to_owned()),
+    }
+}
+
+impl ArchiveEvidence {
+    pub fn add(&mut self, entry: &Recorded, question: &Question) {
+        let time_ms = entry.proposed_at_ms;
+        let new_record = |duty, client: &str, node, violation| Record {
+            time_ms,
+            log_index: entry.index,
+            node,
+            client: client.to_owned(),
+            duty,
+            violation,
+            conflicts_with: None,
+        };
+
+        for change in &entry.changes {
+            if let Some(signed) = change.signed() {
+                self.note_activity(time_ms);
+                if signed.public_key == question.pubkey {
+                    self.add_signed(new_record(signed.duty, signed.peer, signed.node, None), question);
+                } else if question.is_due_at(time_ms) {
+                    self.signed_for_others += 1;
+                }
+            } else if let Some(refused) = change.refused() {
+                if refused.public_key == question.pubkey && question.is_about(refused.duty) {
+                    self.add_refused(new_record(refused.duty, refused.peer, refused.node, Some(refused.violation)));
+                }
+            } else if let Some(text) = describe_change(change, question).filter(|_| self.events.len() < ITEMS_MAX) {
+                self.events.push(DutyEvent { time_ms, text });
+            }
+        }
+    }
+
+    fn note_activity(&mut self, time_ms: u64) {
+        if self.active_seconds.last().is_none_or(|last| *last < time_ms / 1000) {
+            self.active_seconds.push(time_ms / 1000);
+        }
+    }
+
+    fn add_signed(&mut self, record: Record, question: &Question) {
+        if question.is_about(record.duty) && !self.records.contains(&record) {
+            self.records.push(record.clone());
+        }
+        self.signed.push(record);
+    }
+
+    fn add_refused(&mut self, record: Record) {
+        let is_alike = |known: &Record| {
+            (known.duty, known.violation, &known.client) == (record.duty, record.violation, &record.client)
+        };
+        if self.records.len() >= ITEMS_MAX || self.records.iter().any(is_alike) {
+            return;
+        }
+
+        let rival =
+            self.signed.iter().rfind(|signed| record.violation.is_some_and(|rule| is_based_on(rule, signed.duty)));
+        let conflicts_with = rival.map(|signed| {
+            let time = format_with_millis(signed.time_ms);
+            format!("the {}, signed at {time} for client {}", describe_duty(signed.duty), signed.client)
+        });
+        self.records.push(Record { conflicts_with, ..record });
+    }
+}
+
+/// Whether this signed duty set the watermark that the violation names.
+const fn is_based_on(violation: Violation, signed: AgreedDuty) -> bool {
+    match (violation, signed) {
+        (
+            Violation::DoubleBlock { slot: stored } | Violation::BlockBelow { stored, .. },
+            AgreedDuty::Block { slot },
+        ) => slot == stored,
+        (
+            Violation::DoubleVote { target_epoch: stored, .. } | Violation::TargetBelow { stored, .. },
+            AgreedDuty::Attestation { target_epoch, .. },
+        ) => target_epoch == stored,
+        (Violation::SourceBelow { stored, .. }, AgreedDuty::Attestation { source_epoch, .. }) => source_epoch == stored,
+        _ => false,
+    }
+}
+
+pub(super) fn describe_duty(duty: AgreedDuty) -> String {
+    match duty {
+        AgreedDuty::Block { slot } => format!("block at slot {slot}"),
+        AgreedDuty::Attestation { source_epoch, target_epoch } => format!("attestation {source_epoch}->{target_epoch}"),
+        AgreedDuty::VoluntaryExit { epoch, .. } => format!("exit at epoch {epoch}"),
+    }
+}
+
+/// `None` for a change that cannot have affected the duty.
+fn describe_change(change: &Change, question: &Question) -> Option<String> {
+    let key = &question.pubkey;
+
+    if *change == Change::KeyAdded(*key) {
+        Some("the key was imported".to_owned())
+    } else if *change == Change::KeyRemoved(*key) {
+        Some("the key was deleted".to_owned())
+    } else if matches!(change, Change::HistoryMerged(history) if history.public_key == *key) {
+        Some("a history of the key was imported, or its watermarks were raised".to_owned())
+    } else if let Change::FloorSet { public_key, floor } = change {
+        let applies = public_key.is_none_or(|only| only == *key) && floor.marks.target >= question.epoch;
+        applies.then(|| format!("a floor was set at epoch {} {}", floor.marks.target, floor.cause))
+    } else {
+        None
+    }
+}

@@ -1,0 +1,277 @@
+//! What one node's audit log says about a duty.
+
+use super::availability::{REPEAT_AFTER_MS, STARTING};
+use super::question::{Period, Question};
+use crate::audit::{Auditor, Operation, Outcome, StoredLine};
+use crate::wire::DutyEvent;
+use consigner_base::time::format_ms;
+use consigner_rules::Slot;
+use serde::{Deserialize, Serialize};
+use std::ops::ControlFlow;
+use std::time::Instant;
+
+/// The length of each list. With the longest reasons, an answer still fits a call between nodes.
+const ITEMS_MAX: usize = 64;
+
+/// Refused connections with different reasons.
+const CONNECTIONS_MAX: usize = 4;
+
+/// A request is answered, and lines that were left out are counted, within this time.
+const DELAY_MAX_MS: u64 = 15_000;
+
+/// Sent to the node that asked as JSON.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct NodeEvidence {
+    /// The time of the first line that was read.
+    pub begins_ms: u64,
+    pub requests: Vec<Request>,
+    /// Those that overlap the time at which the duty was due.
+    pub outages: Vec<Outage>,
+    pub elections: Vec<DutyEvent>,
+    pub refused_connections: Vec<Request>,
+    /// Why requests or outages may be missing, as clauses.
+    pub gaps: Vec<String>,
+}
+
+/// A series of like requests.
+#[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Request {
+    /// When the first was answered.
+    pub time_ms: u64,
+    pub times: u64,
+    pub client: String,
+    /// The signing type, or what the audit log names instead if the body was not read.
+    pub operation: String,
+    pub slot: Option<Slot>,
+    pub log_index: Option<u64>,
+    pub outcome: String,
+    pub reason: String,
+}
+
+impl Request {
+    pub fn ended(&self, outcome: Outcome) -> bool {
+        self.outcome == outcome.name()
+    }
+}
+
+/// A request, and the node that has noted it.
+#[derive(Clone, Copy)]
+pub(super) struct NodeRequest<'a> {
+    pub node: u64,
+    pub request: &'a Request,
+}
+
+/// A time in which a node signed nothing.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Outage {
+    pub period: Period,
+    pub reason: String,
+    /// A crash leaves no line, so the outage may have begun later than its period.
+    pub is_crash: bool,
+}
+
+/// Blocks on the disk.
+pub(super) fn search(audit: &Auditor, question: &Question) -> Result<NodeEvidence, String> {
+    let started = Instant::now();
+    let mut reader = Reader::new(question);
+    let mut stopped_at_ms = None;
+
+    let unreadable = audit.read(question.searched.from_ms.saturating_sub(REPEAT_AFTER_MS), &mut |line| {
+        let time_ms = line.time_ms;
+        reader.read(line);
+        if question.is_out_of_time(started, time_ms) {
+            stopped_at_ms = Some(time_ms);
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    })?;
+
+    if let Some(time_ms) = stopped_at_ms.filter(|time_ms| *time_ms < question.searched.to_ms) {
+        reader.note_gap(format!("the search of its audit log ran out of time at {}", format_ms(time_ms)));
+    }
+    if unreadable > 0 {
+        reader.note_gap(format!("{unreadable} lines of its audit log are damaged; run `consigner audit verify`"));
+    }
+    Ok(reader.finish(stopped_at_ms.unwrap_or(u64::MAX)))
+}
+
+/// What the node was doing at the line that was read last.
+enum State {
+    /// Running, but no line has said whether it is ready.
+    Unknown {
+        since_ms: u64,
+    },
+    Ready,
+    Unavailable {
+        since_ms: u64,
+        reason: String,
+    },
+    Stopped {
+        since_ms: u64,
+    },
+}
+
+struct Reader<'a> {
+    question: &'a Question,
+    pubkey: String,
+    /// `None` before the first line.
+    state: Option<State>,
+    last_line_ms: u64,
+    evidence: NodeEvidence,
+}
+
+impl<'a> Reader<'a> {
+    fn new(question: &'a Question) -> Self {
+        Self {
+            question,
+            pubkey: question.pubkey.to_string(),
+            state: None,
+            last_line_ms: 0,
+            evidence: NodeEvidence::default(),
+        }
+    }
+
+    fn read(&mut self, line: StoredLine) {
+        let time_ms = line.time_ms;
+        if self.state.is_none() {
+            self.evidence.begins_ms = time_ms;
+            self.last_line_ms = time_ms;
+            self.state = Some(State::Unknown { since_ms: time_ms });
+        }
+
+        match (line.kind.as_str(), line.why.as_str()) {
+            ("event", _) => self.read_event(line),
+            ("checkpoint", "first" | "start") => self.started(time_ms),
+            ("checkpoint", "stop") => self.enter(State::Stopped { since_ms: time_ms }, time_ms),
+            ("left-out", _) | ("checkpoint", "gap") => self.note_left_out(time_ms),
+            _ => {}
+        }
+        self.last_line_ms = self.last_line_ms.max(time_ms);
+    }
+
+    fn read_event(&mut self, line: StoredLine) {
+        let time_ms = line.time_ms;
+        let is = |operation: Operation| line.operation == operation.name();
+
+        if is(Operation::Readiness) && line.outcome == Outcome::Done.name() {
+            self.enter(State::Ready, time_ms);
+        } else if is(Operation::Readiness) {
+            self.enter(State::Unavailable { since_ms: time_ms, reason: line.reason }, time_ms);
+        } else if is(Operation::LeftOut) {
+            self.note_left_out(time_ms);
+        } else if is(Operation::Election) {
+            if self.is_about_due(time_ms) && self.evidence.elections.len() < ITEMS_MAX {
+                self.evidence.elections.push(DutyEvent { time_ms, text: line.reason });
+            }
+        } else if is(Operation::Connection) || is(Operation::Host) {
+            if self.question.is_due_at(time_ms) {
+                add_to_series(&mut self.evidence.refused_connections, line, CONNECTIONS_MAX);
+            }
+        } else if self.is_request_for_the_duty(&line) && !add_to_series(&mut self.evidence.requests, line, ITEMS_MAX) {
+            self.note_gap(format!("it had more than {ITEMS_MAX} different requests, and only the first are shown"));
+        }
+    }
+
+    fn is_request_for_the_duty(&self, line: &StoredLine) -> bool {
+        // A caller that is not admitted has the key only in the path, which the reason quotes as it was sent.
+        if line.operation == Operation::Access.name() {
+            return self.question.is_due_at(line.time_ms)
+                && line.reason.to_ascii_lowercase().contains(&self.pubkey[2..]);
+        }
+
+        let signing_type = consigner_rules::SigningType::by_name(&line.operation);
+        let is_duty = signing_type.map_or(line.operation == Operation::Sign(None).name(), |known| known.is_duty());
+        let is_in_time = match (line.slot, line.epoch) {
+            (Some(slot), _) => self.question.slots().contains(&slot),
+            (None, Some(epoch)) => epoch == self.question.epoch,
+            (None, None) => self.question.is_due_at(line.time_ms),
+        };
+        is_duty && is_in_time && line.key.as_ref() == Some(&self.pubkey)
+    }
+
+    fn started(&mut self, time_ms: u64) {
+        if !matches!(self.state, Some(State::Stopped { .. })) {
+            self.enter(State::Stopped { since_ms: time_ms }, self.last_line_ms);
+            let reason = "the node had crashed, or lost power".to_owned();
+            self.add_outage(Outage {
+                period: Period { from_ms: self.last_line_ms, to_ms: time_ms },
+                reason,
+                is_crash: true,
+            });
+        }
+        self.enter(State::Unknown { since_ms: time_ms }, time_ms);
+    }
+
+    /// Ends the present state at `time_ms`.
+    fn enter(&mut self, next: State, time_ms: u64) {
+        let is_starting = matches!(&next, State::Unavailable { reason, .. } if reason == STARTING);
+
+        let (from_ms, reason) = match self.state.replace(next) {
+            Some(State::Unavailable { since_ms, reason }) => (since_ms, reason),
+            Some(State::Stopped { since_ms }) => (since_ms, "the node was stopped".to_owned()),
+            // The log is opened before the node's data, which may take a while.
+            Some(State::Unknown { since_ms }) if is_starting => (since_ms, STARTING.to_owned()),
+            Some(State::Unknown { since_ms }) => {
+                if self.overlaps_due(Period { from_ms: since_ms, to_ms: time_ms }) {
+                    self.note_gap(
+                        "it ran an earlier version, which recorded neither outages nor failed attestations".to_owned(),
+                    );
+                }
+                return;
+            }
+            Some(State::Ready) | None => return,
+        };
+        self.add_outage(Outage { period: Period { from_ms, to_ms: time_ms }, reason, is_crash: false });
+    }
+
+    fn add_outage(&mut self, outage: Outage) {
+        if self.overlaps_due(outage.period) && self.evidence.outages.len() < ITEMS_MAX {
+            self.evidence.outages.push(outage);
+        }
+    }
+
+    fn overlaps_due(&self, period: Period) -> bool {
+        self.question.due.is_some_and(|due| due.overlap(period).is_some())
+    }
+
+    fn is_about_due(&self, time_ms: u64) -> bool {
+        self.question.due.is_some_and(|due| (due.from_ms..due.to_ms.saturating_add(DELAY_MAX_MS)).contains(&time_ms))
+    }
+
+    fn note_left_out(&mut self, time_ms: u64) {
+        if self.is_about_due(time_ms) {
+            self.note_gap("it had too many events at that time to record each".to_owned());
+        }
+    }
+
+    fn note_gap(&mut self, gap: String) {
+        if !self.evidence.gaps.contains(&gap) {
+            self.evidence.gaps.push(gap);
+        }
+    }
+
+    fn finish(mut self, reached_ms: u64) -> NodeEvidence {
+        self.enter(State::Ready, reached_ms.min(self.question.now_ms));
+        self.evidence
+    }
+}
+
+/// Returns false if the line begins a new series, and the list has no room for it.
+fn add_to_series(list: &mut Vec<Request>, line: StoredLine, max: usize) -> bool {
+    let StoredLine { time_ms, identity: client, operation, slot, log_index, outcome, reason, .. } = line;
+    let is_alike = |known: &&mut Request| {
+        (&known.client, &known.operation, known.slot, &known.outcome, &known.reason)
+            == (&client, &operation, slot, &outcome, &reason)
+    };
+
+    if let Some(series) = list.iter_mut().find(is_alike) {
+        series.times += 1;
+    } else if list.len() < max {
+        list.push(Request { time_ms, times: 1, client, operation, slot, log_index, outcome, reason });
+    } else {
+        return false;
+    }
+    true
+}

@@ -1,0 +1,100 @@
+//! Records in the audit log when this node is ready and who leads. Behind a balancer, no request arrives during an
+//! outage, so these lines are all that it leaves.
+
+use crate::app::{App, NodeReadiness};
+use crate::audit::{Actor, Auditor, Event, Operation, Outcome};
+use crate::health::check_ready;
+use consigner_base::time::now_ms;
+use consigner_raft::Leadership;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// About as often as a balancer checks.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A longer pause between two checks means that the process did not run.
+const FROZEN_AFTER_MS: u64 = 5_000;
+
+/// Some reasons change with every check, because they count something.
+const NEW_REASON_AFTER_MS: u64 = 30_000;
+
+/// An unchanged state is recorded again this often, so that a reader need not go further back to learn it.
+pub(super) const REPEAT_AFTER_MS: u64 = 3_600_000;
+
+pub(super) const STARTING: &str = "the node is starting";
+const FROZEN: &str = "the process did not run, or its clock jumped";
+
+/// Runs until it is dropped.
+pub async fn record_availability(app: Arc<App>, node_ready: NodeReadiness) {
+    let mut recorder = Recorder::start(app.audit.clone(), now_ms());
+
+    loop {
+        let leader = match app.cluster.leadership() {
+            Leadership::This => Some(app.cluster.node_id()),
+            Leadership::Other { id, .. } => Some(id),
+            Leadership::Unknown => None,
+        };
+        recorder.check(check_ready(&app, &node_ready), leader, now_ms());
+        tokio::time::sleep(CHECK_INTERVAL).await;
+    }
+}
+
+pub(super) struct Recorder {
+    audit: Auditor,
+    /// As last recorded.
+    readiness: Result<(), String>,
+    leader: Option<u64>,
+    recorded_ms: u64,
+    checked_ms: u64,
+}
+
+impl Recorder {
+    pub fn start(audit: Auditor, now_ms: u64) -> Self {
+        let readiness = Err(STARTING.to_owned());
+        let mut recorder = Self { audit, readiness: Ok(()), leader: None, recorded_ms: now_ms, checked_ms: now_ms };
+        recorder.record(readiness, now_ms);
+        recorder
+    }
+
+    pub fn check(&mut self, readiness: Result<(), String>, leader: Option<u64>, now_ms: u64) {
+        if now_ms.saturating_sub(self.checked_ms) > FROZEN_AFTER_MS {
+            self.record(Err(FROZEN.to_owned()), self.checked_ms);
+        }
+        self.checked_ms = now_ms;
+
+        if let Some(id) = leader.filter(|id| Some(*id) != self.leader) {
+            self.leader = leader;
+            tracing::info!(leader = id, "a leader was elected");
+            let reason = format!("node {id} is the leader");
+            self.audit.record_unlogged_since(
+                now_ms,
+                &Event::new(&Actor::node(), Operation::Election, Outcome::Done, &reason),
+            );
+        }
+
+        // The first start of a node has log lines of its own.
+        let is_starting = self.readiness.as_ref().is_err_and(|reason| reason == STARTING);
+        let has_flipped = readiness.is_ok() != self.readiness.is_ok();
+        match &readiness {
+            Ok(()) if has_flipped && !is_starting => tracing::info!("the node can sign again"),
+            Err(reason) if has_flipped => tracing::warn!(reason, "the node cannot sign"),
+            Ok(()) | Err(_) => {}
+        }
+
+        let age_ms = now_ms.saturating_sub(self.recorded_ms);
+        if has_flipped || age_ms >= REPEAT_AFTER_MS || (readiness != self.readiness && age_ms >= NEW_REASON_AFTER_MS) {
+            self.record(readiness, now_ms);
+        }
+    }
+
+    fn record(&mut self, readiness: Result<(), String>, since_ms: u64) {
+        let (outcome, reason) = match &readiness {
+            Ok(()) => (Outcome::Done, "the node is ready"),
+            Err(reason) => (Outcome::Failed, reason.as_str()),
+        };
+        self.audit.record_unlogged_since(since_ms, &Event::new(&Actor::node(), Operation::Readiness, outcome, reason));
+
+        self.readiness = readiness;
+        self.recorded_ms = since_ms;
+    }
+}

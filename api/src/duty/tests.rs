@@ -1,0 +1,258 @@
+//! Verdicts for made-up archives and audit logs, written by the recorder that nodes run.
+
+use super::archive::ArchiveEvidence;
+use super::audit_log::{self, NodeEvidence};
+use super::availability::Recorder;
+use super::judge::{self, Members};
+use super::question::{Question, When};
+use crate::audit::{AuditSink, Auditor, StoredLine};
+use crate::wire::{DutyOutcome, DutyReport};
+use consigner_raft::Recorded;
+use consigner_rules::{AgreedDuty, AuditEntry, Change, Network, PublicKey, Root, Violation};
+use futures::future::BoxFuture;
+use serde_json::{Value, json};
+use std::ops::ControlFlow;
+use std::sync::{Arc, Mutex};
+
+const KEY: PublicKey = PublicKey([7; 48]);
+const EPOCH: u64 = 400_000;
+const SLOT: u64 = EPOCH * 32 + 10;
+const VOTE: AgreedDuty = AgreedDuty::Attestation { source_epoch: EPOCH - 1, target_epoch: EPOCH };
+const NO_QUORUM: &str = "no quorum has answered";
+
+/// The time at so many seconds after the start of [`SLOT`].
+fn at(seconds: i64) -> u64 {
+    let epoch_start_ms = Network::by_name("mainnet").unwrap().epoch_start_ms(EPOCH).unwrap();
+    (epoch_start_ms + 10 * 12_000).checked_add_signed(seconds * 1000).unwrap()
+}
+
+fn question() -> Question {
+    let network = Network::by_name("mainnet").unwrap();
+    Question::new(&network, Some(&network), KEY, When::Slot(SLOT), at(3_000)).unwrap()
+}
+
+#[derive(Default)]
+struct Log(Mutex<Vec<Value>>);
+
+impl AuditSink for Log {
+    fn note(&self, entry: AuditEntry) {
+        let mut line = json!(entry);
+        line["kind"] = json!("event");
+        line["time_ms"] = json!(entry.time_ms);
+        self.0.lock().unwrap().push(line);
+    }
+
+    fn keep(&self, _: AuditEntry) -> BoxFuture<'_, Result<(), String>> {
+        panic!("nothing is changed here")
+    }
+
+    fn read(&self, _: u64, take: &mut dyn FnMut(StoredLine) -> ControlFlow<()>) -> Result<u64, String> {
+        let _ended =
+            self.0.lock().unwrap().iter().try_for_each(|line| take(serde_json::from_value(line.clone()).unwrap()));
+        Ok(0)
+    }
+}
+
+/// A node whose life is played second by second.
+struct Node {
+    log: Arc<Log>,
+    recorder: Recorder,
+    now: i64,
+}
+
+impl Node {
+    /// It has been ready for ten minutes at this second.
+    fn ready_until(second: i64) -> Self {
+        let log = Arc::new(Log::default());
+        let node = Self { recorder: Recorder::start(Auditor::to_log_only(), 0), log, now: 0 };
+        node.start("first", second - 600).ready(second)
+    }
+
+    fn checkpoint(self, why: &str) -> Self {
+        self.log.0.lock().unwrap().push(json!({"kind": "checkpoint", "why": why, "time_ms": at(self.now)}));
+        self
+    }
+
+    fn start(self, why: &str, now: i64) -> Self {
+        let node = Self { now, ..self }.checkpoint(why);
+        Self { recorder: Recorder::start(Auditor::new(node.log.clone()), at(now)), ..node }
+    }
+
+    fn run(mut self, readiness: &Result<(), String>, until: i64) -> Self {
+        while self.now < until {
+            self.now += 1;
+            self.recorder.check(readiness.clone(), Some(1), at(self.now));
+        }
+        self
+    }
+
+    fn ready(self, until: i64) -> Self {
+        self.run(&Ok(()), until)
+    }
+
+    fn without_quorum(self, until: i64) -> Self {
+        self.run(&Err(NO_QUORUM.to_owned()), until)
+    }
+
+    fn frozen(self, until: i64) -> Self {
+        Self { now: until, ..self }
+    }
+
+    fn answers(self, operation: &'static str, outcome: &'static str, log_index: Option<u64>) -> Self {
+        let (identity, reason) = ("teku".to_owned(), "the reason".to_owned());
+        let entry = AuditEntry {
+            time_ms: at(self.now),
+            identity,
+            operation,
+            outcome,
+            reason,
+            log_index,
+            ..AuditEntry::default()
+        };
+        self.log.note(AuditEntry { key: Some(KEY), epoch: Some(EPOCH), ..entry });
+        self
+    }
+
+    fn evidence(self) -> Result<NodeEvidence, String> {
+        audit_log::search(&Auditor::new(self.log), &question())
+    }
+}
+
+fn signed(public_key: PublicKey, duty: AgreedDuty) -> Change {
+    Change::SignedVia { public_key, duty, signing_root: Root([1; 32]), peer: "teku".to_owned(), node: 1 }
+}
+
+fn refused(violation: Violation) -> Change {
+    Change::RefusedVia {
+        public_key: KEY,
+        duty: VOTE,
+        signing_root: Root([2; 32]),
+        peer: "nimbus".to_owned(),
+        violation,
+        node: 2,
+    }
+}
+
+fn explain(rows: &[(i64, Change)], nodes: impl IntoIterator<Item = Result<NodeEvidence, String>>) -> DutyReport {
+    let mut archive = ArchiveEvidence { is_key_held: true, ..ArchiveEvidence::default() };
+    for (index, (second, change)) in (1..).zip(rows) {
+        archive.add(&Recorded { index, proposed_at_ms: at(*second), changes: vec![change.clone()] }, &question());
+    }
+
+    let members: Members = (1..).zip(nodes).collect();
+    judge::report(&question(), &archive, &members)
+}
+
+fn healthy() -> Result<NodeEvidence, String> {
+    Node::ready_until(100).evidence()
+}
+
+#[track_caller]
+fn assert_attestation(report: &DutyReport, outcome: DutyOutcome, part: &str) {
+    let verdict = &report.duties[0];
+    assert!(verdict.outcome == outcome && verdict.summary.contains(part), "{report:#?}");
+}
+
+#[test]
+fn a_refusal_names_its_rule_and_the_record_that_it_conflicts_with() {
+    let later = AgreedDuty::Attestation { source_epoch: EPOCH - 1, target_epoch: EPOCH + 1 };
+    let below = Violation::TargetBelow { asked: EPOCH, source_epoch: EPOCH - 1, stored: EPOCH + 1 };
+    let report = explain(&[(-5, signed(KEY, later)), (4, refused(below))], [healthy()]);
+    assert_attestation(&report, DutyOutcome::Refused, "It conflicts with the attestation 399999->400001, signed at");
+
+    let double = Violation::DoubleVote { source_epoch: EPOCH - 1, target_epoch: EPOCH, stored_source: EPOCH - 1 };
+    let report = explain(&[(4, signed(KEY, VOTE)), (5, refused(double))], [healthy()]);
+    assert_attestation(&report, DutyOutcome::Signed, "client nimbus was refused");
+    assert_eq!((report.duties[0].time_ms, report.duties[0].client.as_deref()), (Some(at(4)), Some("teku")));
+}
+
+#[test]
+fn a_record_whose_signature_never_left_is_a_failure_but_a_retry_that_succeeds_is_none() {
+    let rows = [(4, signed(KEY, VOTE))];
+
+    let closed_key = Node::ready_until(4).answers("ATTESTATION", "failed", Some(1));
+    assert_attestation(&explain(&rows, [closed_key.evidence()]), DutyOutcome::Failed, "the signature did not leave");
+
+    let timed_out = Node::ready_until(6).answers("ATTESTATION", "failed", None);
+    assert_attestation(&explain(&rows, [timed_out.evidence()]), DutyOutcome::Failed, "the signature did not leave");
+
+    let before_the_retry = Node::ready_until(3).answers("ATTESTATION", "failed", None);
+    assert_attestation(&explain(&rows, [before_the_retry.evidence()]), DutyOutcome::Signed, "for client teku");
+
+    let at_another_node = Node::ready_until(6).answers("ATTESTATION", "failed", None);
+    assert_attestation(
+        &explain(&rows, [healthy(), at_another_node.evidence()]),
+        DutyOutcome::Signed,
+        "for client teku",
+    );
+}
+
+#[test]
+fn a_failed_randao_reveal_explains_a_block_that_was_never_asked_for() {
+    let report = explain(&[], [Node::ready_until(0).answers("RANDAO_REVEAL", "failed", None).evidence()]);
+
+    let outcomes: Vec<_> = report.duties.iter().map(|verdict| verdict.outcome).collect();
+    assert_eq!(outcomes, [DutyOutcome::NotAsked, DutyOutcome::Failed]);
+}
+
+#[test]
+fn silence_is_a_failure_only_if_no_node_was_ready() {
+    let alone = || Node::ready_until(-20).without_quorum(30).ready(60).evidence();
+    let crashed = || Node::ready_until(-20).start("start", 28).ready(60).evidence();
+    let stopped = || Node::ready_until(-20).checkpoint("stop").start("start", 28).ready(60).evidence();
+    let frozen = || Node::ready_until(-20).frozen(28).ready(60).evidence();
+
+    for down in [crashed, stopped, frozen] {
+        assert_attestation(&explain(&[], [alone(), down(), down()]), DutyOutcome::Failed, NO_QUORUM);
+        assert_attestation(&explain(&[], [healthy(), healthy(), down()]), DutyOutcome::NotAsked, "No request reached");
+    }
+
+    let earlier = Node::ready_until(-20).without_quorum(-2).ready(60).evidence();
+    assert_attestation(&explain(&[], [earlier]), DutyOutcome::NotAsked, "No request reached");
+}
+
+#[test]
+fn a_power_cut_does_not_explain_a_duty_from_before_the_last_signature() {
+    let crashed = || Node::ready_until(100).start("start", 900).ready(910).evidence();
+    let other = || signed(PublicKey([8; 48]), VOTE);
+
+    assert_attestation(&explain(&[(-30, other())], [crashed(), crashed()]), DutyOutcome::Failed, "lost power");
+    assert_attestation(
+        &explain(&[(4, other()), (90, other())], [crashed(), crashed()]),
+        DutyOutcome::NotAsked,
+        "signed 1 message",
+    );
+}
+
+#[test]
+fn missing_records_are_never_taken_for_a_request_that_did_not_come() {
+    let silent = Err("node 2 cannot be reached".to_owned());
+    let joined_later = Node::ready_until(700).evidence();
+    let flooded = Node::ready_until(15).answers("left_out", "done", None).evidence();
+    let earlier_version = Node::ready_until(-100);
+    earlier_version.log.0.lock().unwrap().retain(|line| line["kind"] == "checkpoint");
+
+    for (node, gap) in [
+        (silent, "cannot be reached"),
+        (joined_later, "its audit log begins at"),
+        (flooded, "too many events"),
+        (earlier_version.evidence(), "an earlier version"),
+    ] {
+        let report = explain(&[], [healthy(), node]);
+        assert_attestation(&report, DutyOutcome::Unknown, "missing");
+        assert!(report.unknown[0].contains("node 2") && report.unknown[0].contains(gap), "{report:#?}");
+    }
+}
+
+#[test]
+fn any_slot_and_epoch_can_be_asked_for() {
+    let network = Network::by_name("mainnet").unwrap();
+    for when in
+        [When::Slot(0), When::Slot(u64::MAX), When::Epoch(u64::MAX), When::Epoch(u64::MAX / 32), When::LastEpoch]
+    {
+        let question = Question::new(&network, Some(&network), KEY, when, at(0)).unwrap();
+        let report = judge::report(&question, &ArchiveEvidence::default(), &Members::new());
+        assert_eq!(report.duties[0].outcome, DutyOutcome::NotAsked, "{when:?}");
+    }
+    assert!(Question::new(&network, None, KEY, When::LastEpoch, at(0)).is_err());
+}

@@ -1,0 +1,73 @@
+//! The page that explains a duty. It has no script.
+
+use super::parts::{card, explanation, key, state, with_code};
+use crate::wire::{DutyOutcome, DutyReport, Level, path};
+use consigner_base::time::format_with_millis;
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+
+pub(super) fn page(report: &DutyReport, style: &str) -> Markup {
+    html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                meta name="color-scheme" content="light dark";
+                title { (report.title()) " · Consigner" }
+                link rel="icon" href="data:,";
+                style { (PreEscaped(style)) }
+            }
+            body {
+                header { p.brand { "Consigner" } }
+                main #duty {
+                    h1 { (report.title()) }
+                    p { "Validator " (key(&report.pubkey)) }
+                    (navigation(report))
+                    @for verdict in &report.duties {
+                        section.card {
+                            (state(level(verdict.outcome), &verdict.headline()))
+                            p { (with_code(&verdict.summary)) }
+                        }
+                    }
+                    @if !report.events.is_empty() { (card("events", "What happened", &events(report))) }
+                    (card("unknown", "What the cluster cannot know", &unknown(report)))
+                }
+            }
+        }
+    }
+}
+
+const fn level(outcome: DutyOutcome) -> Level {
+    match outcome {
+        DutyOutcome::Signed => Level::Ok,
+        DutyOutcome::NotAsked | DutyOutcome::Unknown => Level::Notice,
+        DutyOutcome::Refused => Level::Warning,
+        DutyOutcome::Failed => Level::Critical,
+    }
+}
+
+fn navigation(report: &DutyReport) -> Markup {
+    let neighbours = [(report.epoch.checked_sub(1), "Previous epoch"), (report.epoch.checked_add(1), "Next epoch")];
+    html! {
+        nav {
+            a href=(path::STATUS_PAGE) { "Status" }
+            @for (epoch, label) in neighbours {
+                @if epoch.is_some() { (explanation(&report.pubkey, epoch, &html! { (label) })) }
+            }
+        }
+    }
+}
+
+fn events(report: &DutyReport) -> Markup {
+    html! {
+        ol {
+            @for event in &report.events {
+                li { time { (format_with_millis(event.time_ms)) } " " bdi { (event.text) } }
+            }
+        }
+    }
+}
+
+fn unknown(report: &DutyReport) -> Markup {
+    html! { ul { @for sentence in &report.unknown { li { (with_code(sentence)) } } } }
+}

@@ -1,0 +1,85 @@
+//! `consigner history explain`.
+
+use crate::access::AccessArgs;
+use crate::exit::{CommandError, CommandResult, Exit, failed};
+use crate::records::{print_line, printed_json};
+use clap::Args;
+use consigner_api::client::CallError;
+use consigner_api::wire::{DutyReport, path};
+use consigner_base::error::one_line;
+use consigner_base::time::format_with_millis;
+use consigner_rules::PublicKey;
+use std::time::Duration;
+
+/// The nodes search for less than that.
+const TIMEOUT: Duration = Duration::from_secs(60);
+
+#[derive(Debug, Args)]
+#[command(after_help = EXAMPLES)]
+pub(super) struct ExplainArgs {
+    #[command(flatten)]
+    access: AccessArgs,
+    /// The validator
+    #[arg(long, value_name = "PUBKEY")]
+    pubkey: PublicKey,
+    /// The slot: explains its block, and the attestation of its epoch
+    #[arg(long, value_name = "SLOT")]
+    slot: Option<u64>,
+    /// The epoch: explains its attestation and its blocks [default: the last one that has ended]
+    #[arg(long, value_name = "EPOCH", conflicts_with = "slot")]
+    epoch: Option<u64>,
+}
+
+const EXAMPLES: &str = "Examples:
+  consigner history explain --dir cluster --pubkey 0x93247f.. --slot 13100007
+  consigner history explain --profile mainnet --pubkey 0x93247f.. --epoch 409375 --json
+
+It reads the archive and the audit log of every member. See docs/runbooks/missed-duty.md.
+Exit codes: 0 answered, whatever became of the duty; 1 no answer; 2 usage.";
+
+pub(super) async fn main(args: &ExplainArgs) -> CommandResult {
+    let slot = args.slot.map(|slot| format!("&slot={slot}"));
+    let when = slot.or(args.epoch.map(|epoch| format!("&epoch={epoch}"))).unwrap_or_default();
+    let path = format!("{}?pubkey={}{when}", path::HISTORY_EXPLAIN, args.pubkey);
+
+    let report: DutyReport = args.access.admin()?.get_json(&path, TIMEOUT).await.map_err(with_advice)?.json()?;
+
+    if !printed_json(args.access.json, &report) {
+        print(&report);
+    }
+    Ok(Exit::Done)
+}
+
+fn with_advice(error: CallError) -> CommandError {
+    let advice = if error.is_unknown_path() {
+        "that node runs an earlier version: name an upgraded one with --endpoint"
+    } else if error.may_pass() {
+        "a cluster without a quorum signs nothing and explains nothing; `consigner cluster status` says what is wrong"
+    } else {
+        return error.into();
+    };
+    failed(format!("{}\n{advice}", one_line(&error)))
+}
+
+fn print(report: &DutyReport) {
+    print_line(&format!("Validator {}", report.pubkey));
+    print_line(&report.title());
+
+    for verdict in &report.duties {
+        print_line("");
+        print_line(&verdict.headline());
+        print_line(&format!("  {}", verdict.summary));
+    }
+
+    let events = report.events.iter().map(|event| format!("{}  {}", format_with_millis(event.time_ms), event.text));
+    print_list("What happened", &Vec::from_iter(events));
+    print_list("What the cluster cannot know", &report.unknown);
+}
+
+fn print_list(title: &str, items: &[String]) {
+    if !items.is_empty() {
+        print_line("");
+        print_line(title);
+        items.iter().for_each(|item| print_line(&format!("  {item}")));
+    }
+}

@@ -1,0 +1,115 @@
+//! `consigner history explain` on a cluster of `init`, by the real clock.
+
+use super::site::{Site, assert_says};
+use crate::common::{mainnet, patiently};
+use consigner_base::time::now_ms;
+use consigner_devnet::signing::{Duty, Signed, Vote};
+use consigner_keys::development::interop_secret;
+use consigner_rules::PublicKey;
+use consigner_testkit::wait::eventually;
+use serde_json::{Value, json};
+
+fn slot_now() -> u64 {
+    mainnet().network().slot_at_time(now_ms()).unwrap()
+}
+
+/// Imports three keys. Only the first has a history, so the others get a floor.
+fn import_keys(site: &Site, epoch: u64) -> [PublicKey; 3] {
+    std::fs::create_dir(site.path("keys")).unwrap();
+    let keys = [0, 1, 2].map(|number| {
+        let secret = interop_secret(number);
+        site.write(
+            &format!("keys/{number}.yaml"),
+            &format!("type: file-raw\nprivateKey: \"{}\"\n", secret.expose_hex().as_str()),
+        );
+        secret.public_key()
+    });
+
+    let vote = json!({"source_epoch": (epoch - 2).to_string(), "target_epoch": (epoch - 1).to_string()});
+    let history = json!({
+        "metadata": {"interchange_format_version": "5", "genesis_validators_root": mainnet().network().genesis_validators_root()},
+        "data": [{"pubkey": keys[0], "signed_blocks": [], "signed_attestations": [vote]}],
+    });
+    site.write("history.json", &history.to_string());
+    site.ends(0, "keys import --dir cluster --web3signer-config keys --slashing-protection history.json");
+    keys
+}
+
+/// Asks until the attestation has this outcome, because audit lines reach the disk a moment after the answer.
+fn explained(site: &Site, key: PublicKey, slot: u64, outcome: &str) -> Value {
+    eventually(&format!("the outcome {outcome}"), || {
+        let output = site
+            .command(&format!("history explain --dir cluster --pubkey {key} --slot {slot} --json"))
+            .output()
+            .unwrap();
+        let report: Value = serde_json::from_slice(&output.stdout).ok()?;
+        println!("{report}");
+        (report["duties"][0]["outcome"] == outcome).then_some(report)
+    })
+}
+
+fn summary(report: &Value) -> &str {
+    report["duties"][0]["summary"].as_str().unwrap()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn each_fate_of_a_duty_is_explained_from_the_records_of_all_nodes() {
+    let mut site = Site::new();
+    site.init_three("--client teku,nimbus,exits");
+    site.form_three();
+    site.ends(0, "policy apply --dir cluster --withdraw exits --grant exits=exits");
+
+    let chain = mainnet();
+    let slot = slot_now();
+    let epoch = chain.network().epoch_at_slot(slot);
+    let [known, new, silent] = import_keys(&site, epoch);
+    let stranger = interop_secret(3).public_key();
+    let vote = async |client: &str, node: u16, public_key, head| {
+        let body = chain.attestation(&Vote { slot, source: epoch - 1, target: epoch, head });
+        patiently(&site.client(&format!("clients/{client}"), &site.host(node)), &Duty { public_key, body }).await
+    };
+
+    assert!(matches!(vote("teku", 2, known, 1).await, Signed::Signature(_)));
+    let signed_ms = now_ms();
+    assert!(matches!(vote("nimbus", 3, known, 2).await, Signed::Refused(_)));
+    let report = explained(&site, known, slot, "signed");
+    assert_eq!((&report["duties"][0]["client"], &report["duties"][0]["node"]), (&json!("teku"), &json!(2)));
+    let text = site.ends(0, &format!("history explain --dir cluster --pubkey {known} --epoch {epoch}"));
+    assert_says(
+        &text,
+        &["Attestation: signed", "client nimbus through node 3", "It conflicts with", "Block: never asked for"],
+    );
+
+    assert!(matches!(vote("teku", 1, new, 1).await, Signed::Refused(_)));
+    assert_says(summary(&explained(&site, new, slot, "failed")), &["the floor", "imported without a recent history"]);
+
+    // Only the audit log of node 3 knows of these two, and the command asks node 1.
+    vote("teku", 3, stranger, 1).await;
+    assert_says(summary(&explained(&site, stranger, slot, "failed")), &["node 3", "no key"]);
+    vote("exits", 3, stranger, 1).await;
+    assert_says(summary(&explained(&site, stranger, slot, "refused")), &["node 3", "client exits"]);
+
+    explained(&site, silent, slot + 320, "not_asked");
+
+    // A crash is dated by the cluster's last signature, to the second.
+    eventually("the next second", || (now_ms() > signed_ms + 1_000).then_some(()));
+    let readiness = "audit show --config cluster/node1/consigner.yaml --operation readiness --last 1";
+    eventually("node 1 to record that it is ready", || site.ends(0, readiness).contains("DONE").then_some(()));
+    site.kill("node2");
+    site.kill("node3");
+    eventually("node 1 to record the outage", || site.ends(0, readiness).contains("FAILED").then_some(()));
+    let slot_of_outage = slot_now();
+    assert_says(
+        &site.ends(1, &format!("history explain --dir cluster --pubkey {silent}")),
+        &["consigner cluster status"],
+    );
+
+    site.start("node2");
+    site.start("node3");
+    site.ends(0, "cluster status --dir cluster --wait 2min");
+    assert_says(
+        summary(&explained(&site, silent, slot_of_outage, "failed")),
+        &["No request arrived", "quorum", "crashed"],
+    );
+    assert_says(&site.read("node1.log"), &["the node cannot sign", "a leader was elected"]);
+}
