@@ -180,6 +180,7 @@ fn content_administration() -> Vec<Endpoint> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use serde_json::Value;
     use std::collections::BTreeSet;
 
     #[test]
@@ -188,6 +189,27 @@ mod tests {
         let free: BTreeSet<&str> = free.map(|endpoint| endpoint.path).collect();
         assert_eq!(free, BTreeSet::from(["/healthcheck", "/leader", "/ready", "/upcheck"]));
         assert_eq!(free, BTreeSet::from(health::PATHS));
+    }
+
+    #[test]
+    fn the_openapi_document_has_the_paths_and_permissions_of_the_admin_api() {
+        let document: Value = serde_saphyr::from_str(include_str!("../../docs/reference/admin-api.yaml")).unwrap();
+        let mut documented = BTreeSet::new();
+        for (path, operations) in document["paths"].as_object().unwrap() {
+            for operation in operations.as_object().unwrap().values() {
+                let names = operation["x-permission"].as_array().unwrap().iter();
+                documented.insert((path.as_str(), names.map(|name| name.as_str().unwrap()).collect::<Vec<_>>()));
+            }
+        }
+
+        let permissions = |needs: Requirement| {
+            let Requirement::AnyOf(operations) = needs else { return vec![needs.operation().unwrap().name()] };
+            operations.iter().map(|operation| operation.name()).collect()
+        };
+        let served: BTreeSet<_> =
+            administration().iter().map(|endpoint| (endpoint.path, permissions(endpoint.needs))).collect();
+
+        assert_eq!(Vec::from_iter(documented.symmetric_difference(&served)), Vec::<&(&str, Vec<&str>)>::new());
     }
 
     #[test]

@@ -7,7 +7,7 @@ pub mod openapi;
 pub mod pki;
 pub mod policy;
 
-use axum::body::Body;
+use axum::body::{Body, HttpBody as _};
 use consigner_api::audit::Auditor;
 use consigner_api::{App, ClientPolicy, FollowerRequests, KeyFloor, Limits, router};
 use consigner_keys::{DecryptPool, KeyLoader, Keyring, KeyringOptions, LocalSealer, Sealer, Sealers, SecretKey, seal};
@@ -201,14 +201,28 @@ impl Ask {
             self.request = self.request.header(header::HOST, "localhost:9000");
         }
         let peer = Peer { addr: self.addr, certificate: self.certificate.map(Arc::new) };
+
+        // A body that is streamed stays as it is, and is not compared with the document.
+        let mut sent = bytes::Bytes::new();
+        if self.body.size_hint().exact().is_some_and(|length| length > 0)
+            && self.request.uri_ref().unwrap().path().starts_with("/admin/")
+        {
+            sent = self.body.collect().await.unwrap().to_bytes();
+            self.body = sent.clone().into();
+        }
+
         let request = self.request.extension(peer).body(self.body).unwrap();
+        let (method, uri) = (request.method().clone(), request.uri().clone());
         let (parts, body) = router.clone().oneshot(request).await.unwrap().into_parts();
         let body = body.collect().await.unwrap().to_bytes();
-        Answer {
+        let answer = Answer {
             status: parts.status.as_u16(),
             headers: parts.headers,
             body: String::from_utf8(body.to_vec()).unwrap(),
-        }
+        };
+
+        openapi::check_admin_call(method.as_str(), uri.path(), &sent, &answer);
+        answer
     }
 }
 
