@@ -288,6 +288,11 @@ impl Drop for Postgres {
 }
 
 /// The newest version that is installed.
+/// The directory of the server's programs, for a test that starts it in its own way.
+pub fn programs() -> PathBuf {
+    need::require("postgres", installed(), "no initdb was found; .ci/install installs it")
+}
+
 fn installed() -> Option<PathBuf> {
     let versions = std::fs::read_dir("/usr/lib/postgresql").into_iter().flatten().flatten();
     let mut found: Vec<PathBuf> = versions.map(|version| version.path().join("bin")).collect();

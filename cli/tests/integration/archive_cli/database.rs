@@ -14,9 +14,11 @@ const ROLES: [&str; 3] = ["archive_owner", "archive_writer", "archive_reader"];
 
 /// The commands of the document, by the name of their step.
 fn script(name: &str) -> String {
-    let document = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/ARCHIVE.md");
-    let text = std::fs::read_to_string(document).unwrap();
-    let (_, rest) = text.split_once(&format!("<!-- setup: {name} -->\n```sh\n")).expect("a step of this name");
+    let (text, mark) = match name {
+        "roles" => (include_str!("../../../../docs/runbooks/postgres-archive.md"), "runbook"),
+        _ => (include_str!("../../../../docs/ARCHIVE.md"), "setup"),
+    };
+    let (_, rest) = text.split_once(&format!("<!-- {mark}: {name} -->\n```sh\n")).expect("a step of this name");
     rest.split_once("```").unwrap().0.to_owned()
 }
 

@@ -62,7 +62,7 @@ impl Machines {
         let mut machines = need::command("timeout");
         machines.args(["-s", "KILL", "600", "unshare"]).args(NAMESPACES);
         machines.arg(source.join("tests/integration/init/machines.sh"));
-        machines.arg(binary()).arg(source.join("../deploy/systemd/consigner.service"));
+        machines.arg(binary()).arg(source.join("../deploy/systemd"));
         ended(0, machines.current_dir(self.site.path("")).envs(VARIABLES).env("PUBKEY", &self.public_key))
     }
 

@@ -1,5 +1,5 @@
 #!/bin/bash
-# machines.sh PROGRAM UNIT: runs ./script on a machine beside the hosts 10.0.0.1 to 10.0.0.3. Each has its own network,
+# machines.sh PROGRAM UNITS: runs ./script on a machine beside the hosts 10.0.0.1 to 10.0.0.3. Each has its own network,
 # /etc, /run and /var/lib. Start it in new network, mount and process namespaces, which end everything with it.
 # Under the names ssh, scp, sudo, apt-get and systemctl it stands in for those programs.
 set -eu -o pipefail
@@ -32,9 +32,16 @@ start_node() {
     while IFS='=' read -r name line; do
         [ "$name" != LoadCredential ] || install -m 0400 -o consigner "${line#*:}" "$CREDENTIALS_DIRECTORY/${line%%:*}"
     done < <(grep -rh = /etc/systemd/system/consigner.service.d)
-    line=$(sed -n 's/^ExecStart=//p' $site/consigner.service)
+    line=$(sed -n 's/^ExecStart=//p' $site/units/consigner.service)
     setpriv --reuid consigner --regid consigner --clear-groups sh -c "exec $line" &>>/var/lib/consigner.log &
     echo $! >/run/consigner.pid
+}
+
+take_backup() {
+    local line
+    install -d -m 0700 -o consigner-backup /var/lib/consigner-backup
+    line=$(sed -n 's/^ExecStart=//p' $site/units/consigner-backup.service)
+    setpriv --reuid consigner-backup --regid consigner-backup --clear-groups sh -c "exec $line"
 }
 
 stop_node() {
@@ -63,6 +70,8 @@ apt-get)
     if grep -q consigner /etc/passwd; then exit; fi
     echo consigner:x:990:990::/var/lib/consigner:/bin/false >>/etc/passwd
     echo consigner:x:990: >>/etc/group
+    echo consigner-backup:x:989:989::/var/lib/consigner-backup:/bin/false >>/etc/passwd
+    echo consigner-backup:x:989: >>/etc/group
     if [ "${4:-}" = haproxy ]; then
         echo haproxy:x:991:991::/var/lib/haproxy:/bin/false >>/etc/passwd
         echo haproxy:x:991: >>/etc/group
@@ -76,6 +85,8 @@ systemctl)
     "enable --now consigner") start_node ;;
     "disable --now consigner") stop_node ;;
     "restart consigner") stop_node && start_node ;;
+    "enable --now consigner-backup.timer") ;;
+    "start consigner-backup") take_backup ;;
     "restart haproxy" | "reload haproxy")
         touch /run/haproxy.pid
         mapfile -t running </run/haproxy.pid
@@ -96,7 +107,7 @@ host)
     chmod 755 .
     mkdir bin machines
     cp "$0" bin/host
-    cp "$2" consigner.service
+    cp -r "$2" units
     for name in sudo ssh scp apt-get systemctl; do ln -s host bin/$name; done
     touch bin/consigner
     mount --bind "$1" bin/consigner

@@ -1,11 +1,16 @@
 //! The runbooks as they stand, one after another on one cluster behind HAProxy, while a client signs.
 
 use super::machines::{Machines, block, curl_for_a_signature, first_signature};
+use super::site::assert_says;
+use consigner_testkit::{need, postgres};
 
 const ACCESS: &str = include_str!("../../../../docs/runbooks/clients-and-administrators.md");
 const REPLACE_CA: &str = include_str!("../../../../docs/runbooks/replace-a-ca.md");
 const SETTINGS: &str = include_str!("../../../../docs/runbooks/change-settings.md");
 const RESTORE: &str = include_str!("../../../../docs/runbooks/restore.md");
+const POSTGRES: &str = include_str!("../../../../docs/runbooks/postgres-archive.md");
+const MISSED_DUTY: &str = include_str!("../../../../docs/runbooks/missed-duty.md");
+const BACKUPS: &str = include_str!("../../../../docs/runbooks/backups.md");
 const EXIT: &str = include_str!("../../../../docs/runbooks/voluntary-exit.md");
 
 /// What the operator would get from a beacon node on Hoodi.
@@ -14,6 +19,21 @@ INDEX=7
 EPOCH=60000
 FORK='{"previous_version": "0x60000910", "current_version": "0x70000910", "epoch": "50688"}'
 ROOT=0x212f13fc4df078b6cb7db228f1c8307566dcecf900867401a92023d7ba99cb5f
+"#;
+
+/// A Postgres server with TLS on the validator client's machine, and `psql` as its superuser.
+const START_POSTGRES: &str = r#"
+echo postgres:x:992:992::/:/bin/sh >>/etc/passwd
+as_postgres() { setpriv --reuid 992 --regid 992 --clear-groups "$@"; }
+install -d -o 992 /var/lib/postgresql
+as_postgres initdb -U postgres -A trust -E UTF8 --locale=C --no-sync -D /var/lib/postgresql >/dev/null
+install -o 992 -m 0600 db-ca.pem /var/lib/postgresql/server.crt
+install -o 992 -m 0600 db.key /var/lib/postgresql/server.key
+echo 'hostssl consigner all 10.0.0.0/24 scram-sha-256' >>/var/lib/postgresql/pg_hba.conf
+as_postgres pg_ctl start -D /var/lib/postgresql -l /var/lib/postgresql/log \
+    -o '-c ssl=on -c fsync=off -c listen_addresses=10.0.0.9 -c unix_socket_directories=/var/lib/postgresql'
+export PGHOST=/var/lib/postgresql PGUSER=postgres
+DB=10.0.0.9:5432
 "#;
 
 /// `is_refused FOLDER PATH`: whether the holder of the folder gets 403.
@@ -50,10 +70,17 @@ fn while_a_client_signs(commands: &str) -> String {
 }
 
 #[test]
-#[ignore = "needs root, iproute2, HAProxy and curl; runs alone"]
+#[ignore = "needs root, iproute2, HAProxy, Postgres, openssl and curl; runs alone"]
 fn the_runbooks_lose_no_duty() {
     let machines = Machines::new();
+    need::program("openssl");
+    machines.site.shell(
+        "openssl req -x509 -nodes -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=db \
+         -addext subjectAltName=IP:10.0.0.9 -keyout db.key -out db-ca.pem",
+    );
+
     let before_the_restore = [
+        &commands(POSTGRES),
         &commands(EXIT),
         "cp cluster/ca/nodes.pem first-ca.pem\n",
         &commands(REPLACE_CA),
@@ -62,22 +89,36 @@ fn the_runbooks_lose_no_duty() {
         fi
         ssh root@10.0.0.3 cat /etc/consigner/tls/nodes-ca.pem | cmp - cluster/ca/nodes.pem
         ",
-        &commands(SETTINGS),
+        // The old master key is not dropped before the rewrap.
+        &commands(SETTINGS).replace(
+            "consigner keys rewrap",
+            "if consigner init update --dir cluster --drop-old-master-keys; then exit 1; fi\nconsigner keys rewrap",
+        ),
         "ssh root@10.0.0.2 grep -q shared/master /etc/consigner/consigner.yaml
+        if ssh root@10.0.0.2 grep sealing.key /etc/consigner/consigner.yaml; then exit 1; fi
         ssh root@10.0.0.2 test ! -e node2
+        SLOT=$((($(date +%s) - 1742213400) / 12))
         ",
+        &format!("{{\n{}}} >explained\n", commands(MISSED_DUTY)),
+        &commands(BACKUPS),
     ];
     let script = [
         IS_REFUSED,
         BEACON_NODE,
+        &format!("PATH={}:$PATH\n", postgres::programs().display()),
         &first_signature(),
+        START_POSTGRES,
         &while_a_client_signs(&before_the_restore.concat()),
+        "cp /var/lib/consigner-backup/backup-*.consigner backup.consigner\n",
         &commands(RESTORE),
         "rm -r cluster; mv restored cluster\n",
         &format!("{} >restored.json\n", curl_for_a_signature()),
         &while_a_client_signs(&commands(ACCESS)),
         "is_refused cluster/clients/exits /api/v1/eth2/publicKeys
-        is_refused cluster/clients/teku /api/v1/eth2/publicKeys
+        if curl -s --cacert client/ca.pem --cert cluster/clients/teku/cert.pem --key cluster/clients/teku/key.pem \\
+            https://10.0.0.2:9000/upcheck; then
+            exit 1
+        fi
         is_refused cluster/admin /admin/v1/cluster/status
         ",
     ];
@@ -86,6 +127,7 @@ fn the_runbooks_lose_no_duty() {
 
     let duties = machines.site.read("duties");
     assert!(duties.contains("signed") && !duties.contains("lost"), "{duties}{output}");
+    assert_says(&machines.site.read("explained"), &["Attestation: "]);
     machines.assert_signed(&machines.site.read("exit-request.json"), "exit-signature.json");
     machines.assert_signed(curl_for_a_signature().split('\'').nth(1).unwrap(), "restored.json");
 }
