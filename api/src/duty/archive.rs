@@ -1,6 +1,6 @@
 //! What the archive says about a duty: this node's own rows, and the database for those that have left the node.
 
-use super::question::Question;
+use super::question::{Period, Question};
 use crate::app::App;
 use crate::archive::ArchiveAccess;
 use crate::error::ApiError;
@@ -9,7 +9,8 @@ use crate::wire::DutyEvent;
 use consigner_base::error::one_line;
 use consigner_base::time::{format_ms, format_with_millis};
 use consigner_raft::{Cluster, Recorded, RecordedError};
-use consigner_rules::{AgreedDuty, Change, State, Violation};
+use consigner_rules::{AgreedDuty, Change, HistoryImport, State, Violation};
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tokio::sync::SemaphorePermit;
@@ -31,14 +32,16 @@ pub(super) struct ArchiveEvidence {
     pub records: Vec<Record>,
     /// Changes of the key and its floors.
     pub events: Vec<DutyEvent>,
-    /// The seconds in which the cluster signed for any validator, ascending.
-    pub active_seconds: Vec<u64>,
+    /// The seconds in which the cluster signed for any validator, each with a node that was asked then.
+    pub activity: BTreeSet<(u64, Option<u64>)>,
     /// Blocks and attestations of other validators while the duty was due.
     pub signed_for_others: u64,
     /// Why a signature may be missing here, as a clause.
     pub gap: Option<String>,
     /// The validator's signatures so far, which a refusal may be based on.
     pub signed: Vec<Record>,
+    /// The newest duties in the validator's imported histories, with the time of the import.
+    pub imported: Vec<(u64, AgreedDuty)>,
 }
 
 /// A message that the cluster signed or refused.
@@ -167,8 +170,14 @@ impl ArchiveEvidence {
         };
 
         for change in &entry.changes {
+            if let Change::HistoryMerged(history) = change
+                && history.public_key == question.pubkey
+            {
+                self.imported.extend(newest_duties(history).map(|duty| (time_ms, duty)));
+            }
+
             if let Some(signed) = change.signed() {
-                self.note_activity(time_ms);
+                self.activity.insert((time_ms / 1000, signed.node));
                 if signed.public_key == question.pubkey {
                     self.add_signed(new_record(signed.duty, signed.peer, signed.node, None), question);
                 } else if question.is_due_at(time_ms) {
@@ -184,10 +193,14 @@ impl ArchiveEvidence {
         }
     }
 
-    fn note_activity(&mut self, time_ms: u64) {
-        if self.active_seconds.last().is_none_or(|last| *last < time_ms / 1000) {
-            self.active_seconds.push(time_ms / 1000);
-        }
+    /// The last second that lies wholly within the period and in which the cluster signed, through this node if one is
+    /// named. Returns its end.
+    pub fn last_active_ms(&self, period: Period, through: Option<u64>) -> Option<u64> {
+        let seconds = self.activity.iter().filter(|(_, node)| through.is_none() || *node == through);
+        let mut starts_ms = seconds.map(|(second, _)| second * 1000);
+        starts_ms
+            .rfind(|start_ms| period.from_ms <= *start_ms && start_ms + 1000 <= period.to_ms)
+            .map(|start_ms| start_ms + 1000)
     }
 
     fn add_signed(&mut self, record: Record, question: &Question) {
@@ -205,14 +218,29 @@ impl ArchiveEvidence {
             return;
         }
 
-        let rival =
-            self.signed.iter().rfind(|signed| record.violation.is_some_and(|rule| is_based_on(rule, signed.duty)));
-        let conflicts_with = rival.map(|signed| {
-            let time = format_with_millis(signed.time_ms);
-            format!("the {}, signed at {time} for client {}", describe_duty(signed.duty), signed.client)
-        });
+        let conflicts_with = record.violation.and_then(|violation| self.describe_rival(violation));
         self.records.push(Record { conflicts_with, ..record });
     }
+
+    fn describe_rival(&self, violation: Violation) -> Option<String> {
+        if let Some(signed) = self.signed.iter().rfind(|signed| is_based_on(violation, signed.duty)) {
+            let time = format_with_millis(signed.time_ms);
+            return Some(format!("the {}, signed at {time} for client {}", describe_duty(signed.duty), signed.client));
+        }
+
+        let (time_ms, duty) = self.imported.iter().rfind(|(_, duty)| is_based_on(violation, *duty))?;
+        let time = format_with_millis(*time_ms);
+        Some(format!("the {}, from a history that was imported or raised at {time}", describe_duty(*duty)))
+    }
+}
+
+fn newest_duties(history: &HistoryImport) -> impl Iterator<Item = AgreedDuty> + use<> {
+    let block = history.block.map(|block| AgreedDuty::Block { slot: block.slot });
+    let attestation = history.attestation.map(|attestation| AgreedDuty::Attestation {
+        source_epoch: attestation.max_source_epoch,
+        target_epoch: attestation.max_target_epoch,
+    });
+    block.into_iter().chain(attestation)
 }
 
 /// Whether this signed duty set the watermark that the violation names.

@@ -5,19 +5,26 @@ use super::question::{Period, Question};
 use crate::audit::{Auditor, Operation, Outcome, StoredLine};
 use crate::wire::DutyEvent;
 use consigner_base::time::format_ms;
-use consigner_rules::Slot;
+use consigner_rules::{SigningType, Slot};
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::time::Instant;
 
 /// The length of each list. With the longest reasons, an answer still fits a call between nodes.
 const ITEMS_MAX: usize = 64;
 
-/// Refused connections with different reasons.
-const CONNECTIONS_MAX: usize = 4;
+/// Refused callers with different names or reasons.
+const CALLERS_MAX: usize = 8;
+
+/// How the reason of a refused batch begins. Its keys are in the body, which was not read.
+const REFUSED_BATCH: &str = "POST /api/v1/eth2/sign:";
 
 /// A request is answered, and lines that were left out are counted, within this time.
 const DELAY_MAX_MS: u64 = 15_000;
+
+/// Each member's evidence, or why there is none.
+pub(super) type Members = BTreeMap<u64, Result<NodeEvidence, String>>;
 
 /// Sent to the node that asked as JSON.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,7 +36,8 @@ pub(super) struct NodeEvidence {
     /// Those that overlap the time at which the duty was due.
     pub outages: Vec<Outage>,
     pub elections: Vec<DutyEvent>,
-    pub refused_connections: Vec<Request>,
+    /// Connections and requests that were refused before they named a key.
+    pub refused_callers: Vec<Request>,
     /// Why requests or outages may be missing, as clauses.
     pub gaps: Vec<String>,
 }
@@ -40,6 +48,8 @@ pub(super) struct NodeEvidence {
 pub(super) struct Request {
     /// When the first was answered.
     pub time_ms: u64,
+    /// When the last was answered.
+    pub last_ms: u64,
     pub times: u64,
     pub client: String,
     /// The signing type, or what the audit log names instead if the body was not read.
@@ -53,6 +63,16 @@ pub(super) struct Request {
 impl Request {
     pub fn ended(&self, outcome: Outcome) -> bool {
         self.outcome == outcome.name()
+    }
+
+    /// Whether it was answered before its type was known.
+    pub fn is_unread(&self) -> bool {
+        SigningType::by_name(&self.operation).is_none()
+    }
+
+    /// Whether the series has begun before the end of the period, and ended after its start.
+    pub const fn reaches_into(&self, period: Period) -> bool {
+        self.time_ms < period.to_ms && period.from_ms <= self.last_ms
     }
 }
 
@@ -165,9 +185,9 @@ impl<'a> Reader<'a> {
             if self.is_about_due(time_ms) && self.evidence.elections.len() < ITEMS_MAX {
                 self.evidence.elections.push(DutyEvent { time_ms, text: line.reason });
             }
-        } else if is(Operation::Connection) || is(Operation::Host) {
+        } else if is(Operation::Connection) || is(Operation::Host) || line.reason.starts_with(REFUSED_BATCH) {
             if self.question.is_due_at(time_ms) {
-                add_to_series(&mut self.evidence.refused_connections, line, CONNECTIONS_MAX);
+                add_to_series(&mut self.evidence.refused_callers, line, CALLERS_MAX);
             }
         } else if self.is_request_for_the_duty(&line) && !add_to_series(&mut self.evidence.requests, line, ITEMS_MAX) {
             self.note_gap(format!("it had more than {ITEMS_MAX} different requests, and only the first are shown"));
@@ -177,16 +197,16 @@ impl<'a> Reader<'a> {
     fn is_request_for_the_duty(&self, line: &StoredLine) -> bool {
         // A caller that is not admitted has the key only in the path, which the reason quotes as it was sent.
         if line.operation == Operation::Access.name() {
-            return self.question.is_due_at(line.time_ms)
+            return self.question.is_in_epoch(line.time_ms)
                 && line.reason.to_ascii_lowercase().contains(&self.pubkey[2..]);
         }
 
-        let signing_type = consigner_rules::SigningType::by_name(&line.operation);
+        let signing_type = SigningType::by_name(&line.operation);
         let is_duty = signing_type.map_or(line.operation == Operation::Sign(None).name(), |known| known.is_duty());
         let is_in_time = match (line.slot, line.epoch) {
             (Some(slot), _) => self.question.slots().contains(&slot),
             (None, Some(epoch)) => epoch == self.question.epoch,
-            (None, None) => self.question.is_due_at(line.time_ms),
+            (None, None) => self.question.is_in_epoch(line.time_ms),
         };
         is_duty && is_in_time && line.key.as_ref() == Some(&self.pubkey)
     }
@@ -227,8 +247,17 @@ impl<'a> Reader<'a> {
     }
 
     fn add_outage(&mut self, outage: Outage) {
-        if self.overlaps_due(outage.period) && self.evidence.outages.len() < ITEMS_MAX {
-            self.evidence.outages.push(outage);
+        if !self.overlaps_due(outage.period) {
+            return;
+        }
+
+        let outages = &mut self.evidence.outages;
+        let is_continued =
+            |last: &&mut Outage| last.reason == outage.reason && last.period.to_ms >= outage.period.from_ms;
+        if let Some(last) = outages.last_mut().filter(is_continued) {
+            last.period.to_ms = outage.period.to_ms;
+        } else if outages.len() < ITEMS_MAX {
+            outages.push(outage);
         }
     }
 
@@ -264,12 +293,14 @@ fn add_to_series(list: &mut Vec<Request>, line: StoredLine, max: usize) -> bool 
     let is_alike = |known: &&mut Request| {
         (&known.client, &known.operation, known.slot, &known.outcome, &known.reason)
             == (&client, &operation, slot, &outcome, &reason)
+            && (known.log_index == log_index || !known.ended(Outcome::Failed))
     };
 
     if let Some(series) = list.iter_mut().find(is_alike) {
         series.times += 1;
+        series.last_ms = time_ms;
     } else if list.len() < max {
-        list.push(Request { time_ms, times: 1, client, operation, slot, log_index, outcome, reason });
+        list.push(Request { time_ms, last_ms: time_ms, times: 1, client, operation, slot, log_index, outcome, reason });
     } else {
         return false;
     }

@@ -26,7 +26,7 @@ const FROZEN: &str = "the process did not run, or its clock jumped";
 
 /// Runs until it is dropped.
 pub async fn record_availability(app: Arc<App>, node_ready: NodeReadiness) {
-    let mut recorder = Recorder::start(app.audit.clone(), now_ms());
+    let mut recorder = Recorder::start(app.audit.clone(), app.cluster.node_id(), now_ms());
 
     loop {
         let leader = match app.cluster.leadership() {
@@ -41,6 +41,7 @@ pub async fn record_availability(app: Arc<App>, node_ready: NodeReadiness) {
 
 pub(super) struct Recorder {
     audit: Auditor,
+    node_id: u64,
     /// As last recorded.
     readiness: Result<(), String>,
     leader: Option<u64>,
@@ -49,9 +50,10 @@ pub(super) struct Recorder {
 }
 
 impl Recorder {
-    pub fn start(audit: Auditor, now_ms: u64) -> Self {
+    pub fn start(audit: Auditor, node_id: u64, now_ms: u64) -> Self {
         let readiness = Err(STARTING.to_owned());
-        let mut recorder = Self { audit, readiness: Ok(()), leader: None, recorded_ms: now_ms, checked_ms: now_ms };
+        let mut recorder =
+            Self { audit, node_id, readiness: Ok(()), leader: None, recorded_ms: now_ms, checked_ms: now_ms };
         recorder.record(readiness, now_ms);
         recorder
     }
@@ -62,6 +64,8 @@ impl Recorder {
         }
         self.checked_ms = now_ms;
 
+        // The first leader that a node hears of after its start may have led for days.
+        self.leader = self.leader.or(leader.filter(|id| *id != self.node_id));
         if let Some(id) = leader.filter(|id| Some(*id) != self.leader) {
             self.leader = leader;
             tracing::info!(leader = id, "a leader was elected");

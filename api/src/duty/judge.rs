@@ -1,17 +1,18 @@
 //! Weighs the evidence of the archive and the audit logs.
 
 use super::archive::{ArchiveEvidence, Record};
-use super::audit_log::{NodeEvidence, NodeRequest, Outage, Request};
+use super::audit_log::{Members, NodeEvidence, NodeRequest, Request};
+use super::outage::ClusterOutage;
 use super::question::{Period, Question};
 use super::words::{
-    describe_connection, describe_outage, describe_record, describe_request, record_sentence, request_sentence,
+    describe_outage, describe_record, describe_refused_caller, describe_request, record_sentence, request_sentence,
 };
-use crate::audit::{Operation, Outcome};
+use crate::audit::Outcome;
 use crate::overview::words::count;
 use crate::wire::{DutyEvent, DutyOutcome, DutyReport, DutyVerdict};
 use consigner_base::time::format_ms;
 use consigner_rules::{AgreedDuty, SigningType, Slot, Violation};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 /// A request ends within this time of the record that it has caused.
 const ANSWER_TIME_MAX_MS: u64 = 10_000;
@@ -22,10 +23,14 @@ const ELECTION_SPREAD_MS: u64 = 5_000;
 const BEYOND_THE_SIGNER: &str = "Whether the client published a signature in time, and which duties the validator had: \
     ask a beacon node. Aggregates and sync committee messages are recorded only if they fail.";
 
-const REPEATS: &str = "Whether the client asked again and got the signature: a repeated attestation leaves no record.";
+const RETRY: &str =
+    "If the client asked again, it may have got the signature: a repeated attestation leaves no record.";
 
-/// Each member's evidence, or why there is none.
-pub(super) type Members = BTreeMap<u64, Result<NodeEvidence, String>>;
+/// A client asks for its RANDAO reveal at most this long before the block's slot.
+const RANDAO_LEAD_MS: u64 = 12_000;
+
+/// No epoch that anybody asks about is that far ahead, but a slot that is taken for an epoch is.
+const YEAR_MS: u64 = 365 * 86_400_000;
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Duty {
@@ -37,6 +42,8 @@ enum Duty {
 struct Evidence<'a> {
     question: &'a Question,
     archive: &'a ArchiveEvidence,
+    members: &'a Members,
+    /// Those that have answered.
     nodes: Vec<(u64, &'a NodeEvidence)>,
     /// Oldest first.
     requests: Vec<NodeRequest<'a>>,
@@ -51,14 +58,7 @@ pub(super) fn report(question: &Question, archive: &ArchiveEvidence, members: &M
     let duties: Vec<DutyVerdict> =
         [Duty::Attestation].into_iter().chain(blocks).map(|duty| evidence.judge(duty)).collect();
 
-    let mut unknown = evidence.gaps.clone();
-    if evidence
-        .signature(Duty::Attestation)
-        .is_some_and(|record| evidence.undelivered(Duty::Attestation, record).is_some())
-    {
-        unknown.push(REPEATS.to_owned());
-    }
-    unknown.push(BEYOND_THE_SIGNER.to_owned());
+    let unknown = [evidence.gaps.clone(), vec![BEYOND_THE_SIGNER.to_owned()]].concat();
 
     DutyReport {
         pubkey: question.pubkey,
@@ -80,12 +80,9 @@ impl Duty {
         }
     }
 
-    /// A request whose body was not read counts as the attestation, which every validator asks for.
     fn is_asked_for_by(self, request: &Request) -> bool {
-        let is_unread =
-            [Operation::Sign(None), Operation::Access].iter().any(|unread| unread.name() == request.operation);
         match self {
-            Self::Attestation => is_unread || request.operation == SigningType::Attestation.name(),
+            Self::Attestation => request.operation == SigningType::Attestation.name(),
             Self::Block(slot) => is_block(request) && (request.slot.is_none() || request.slot == slot),
         }
     }
@@ -128,7 +125,7 @@ impl<'a> Evidence<'a> {
         let mut requests: Vec<_> = nodes.iter().flat_map(of_node).collect();
         requests.sort_by_key(|noted| noted.request.time_ms);
 
-        Self { question, archive, nodes, requests, gaps: gaps(question, archive, members) }
+        Self { question, archive, members, nodes, requests, gaps: gaps(question, archive, members) }
     }
 
     /// The slots with a record of a block. Without any, the one that was asked for, or none.
@@ -156,22 +153,32 @@ impl<'a> Evidence<'a> {
         self.requests.iter().copied().find(|noted| duty.is_asked_for_by(noted.request) && noted.request.ended(outcome))
     }
 
-    /// The request that caused this record, if it got no signature and no other is known to have got one.
+    /// The request that caused this record, if it got no signature.
     fn undelivered(&self, duty: Duty, record: &Record) -> Option<NodeRequest<'a>> {
-        if self.first_request(duty, Outcome::Done).is_some() {
-            return None;
-        }
+        let soon_after = Period { from_ms: record.time_ms, to_ms: record.time_ms + ANSWER_TIME_MAX_MS };
 
         self.requests.iter().copied().find(|&NodeRequest { node, request }| {
             let is_same = match request.log_index {
                 Some(log_index) => log_index == record.log_index,
-                None => {
-                    let soon_after = Period { from_ms: record.time_ms, to_ms: record.time_ms + ANSWER_TIME_MAX_MS };
-                    request.ended(Outcome::Failed) && record.node == Some(node) && soon_after.contains(request.time_ms)
-                }
+                None => request.ended(Outcome::Failed) && record.node == Some(node) && request.reaches_into(soon_after),
             };
             is_same && request.client == record.client && duty.is_asked_for_by(request)
         })
+    }
+
+    /// The node that was asked, if it may have died before it answered.
+    fn maybe_dead_node(&self, record: &Record) -> Option<u64> {
+        let node = record.node?;
+        let back_ms = match self.members.get(&node)? {
+            Ok(evidence) => {
+                let mut crashes = evidence.outages.iter().filter(|outage| outage.is_crash);
+                crashes.find(|crash| crash.period.contains(record.time_ms))?.period.to_ms
+            }
+            Err(_) => u64::MAX,
+        };
+
+        let afterwards = Period { from_ms: record.time_ms + 1, to_ms: back_ms };
+        self.archive.last_active_ms(afterwards, Some(node)).is_none().then_some(node)
     }
 
     fn judge(&self, duty: Duty) -> DutyVerdict {
@@ -192,24 +199,38 @@ impl<'a> Evidence<'a> {
         if let Some(noted) = self.first_request(duty, Outcome::Refused) {
             return duty.verdict_by_request(DutyOutcome::Refused, noted, request_sentence(noted));
         }
-        if let Some(noted) = self.first_request(duty, Outcome::Failed).or_else(|| self.failed_randao_reveal(duty)) {
+        if let Some(noted) = self.first_request(duty, Outcome::Failed) {
             return duty.verdict_by_request(DutyOutcome::Failed, noted, request_sentence(noted));
         }
 
-        self.judge_silence(duty)
+        self.judge_other_requests(duty).unwrap_or_else(|| self.judge_silence(duty))
     }
 
     fn judge_signature(&self, duty: Duty, record: &Record) -> DutyVerdict {
-        if let Some(noted) = self.undelivered(duty, record) {
-            let summary =
-                format!("The cluster agreed to sign it, but the signature did not leave. {}", request_sentence(noted));
-            return duty.verdict_by_request(DutyOutcome::Failed, noted, summary);
+        let mut summary = record_sentence(record);
+        if let Some(due) = self.question.due.filter(|due| self.question.is_one_slot && due.contains(record.time_ms)) {
+            let delay_ms = record.time_ms - due.from_ms;
+            summary += &format!(" That was {}.{} s into the slot.", delay_ms / 1000, delay_ms % 1000 / 100);
         }
 
-        let mut summary = record_sentence(record);
-        if let Some(rival) =
-            self.records(duty).find(|other| other.conflicts_with.is_some() && other.time_ms >= record.time_ms)
-        {
+        if self.first_request(duty, Outcome::Done).is_none() {
+            if let Some(noted) = self.undelivered(duty, record) {
+                // A client that times out usually asks again, and that is answered at once.
+                let has_timed_out = noted.request.log_index.is_none() && duty == Duty::Attestation;
+                let outcome = if has_timed_out { DutyOutcome::Unknown } else { DutyOutcome::Failed };
+                let retry = if duty == Duty::Attestation { RETRY } else { "No later request got it either." };
+                let summary = format!("{summary} But that request got no signature: {}. {retry}", noted.request.reason);
+                return duty.verdict_by_record(outcome, record, summary);
+            }
+            if let Some(node) = self.maybe_dead_node(record) {
+                summary += &format!(
+                    " Nothing shows that node {node} was still running afterwards, so the signature may not have left it."
+                );
+            }
+        }
+
+        let is_rival = |other: &&Record| other.conflicts_with.is_some() && other.time_ms >= record.time_ms;
+        if let Some(rival) = self.records(duty).find(is_rival) {
             summary += &format!(
                 " A conflicting request of client {} was refused: does the validator run twice?",
                 rival.client
@@ -218,19 +239,43 @@ impl<'a> Evidence<'a> {
         duty.verdict_by_record(DutyOutcome::Signed, record, summary)
     }
 
-    /// Without its RANDAO reveal, a client does not ask for the block.
-    fn failed_randao_reveal(&self, duty: Duty) -> Option<NodeRequest<'a>> {
-        let is_failed_reveal = |noted: &NodeRequest<'_>| {
-            noted.request.operation == SigningType::RandaoReveal.name() && !noted.request.ended(Outcome::Done)
+    /// The duty itself is not on record, but a request that it needs, or one whose type is not known.
+    fn judge_other_requests(&self, duty: Duty) -> Option<DutyVerdict> {
+        let mut unsigned = self.requests.iter().copied().filter(|noted| !noted.request.ended(Outcome::Done));
+        let outcome_of = |noted: NodeRequest<'_>| {
+            if noted.request.ended(Outcome::Refused) { DutyOutcome::Refused } else { DutyOutcome::Failed }
         };
-        self.requests.iter().copied().find(is_failed_reveal).filter(|_| duty != Duty::Attestation)
+
+        // Every validator attests, so that is the likely type.
+        if duty == Duty::Attestation {
+            let noted = unsigned.find(|noted| noted.request.is_unread())?;
+            let summary = format!("{} Its type is not known.", request_sentence(noted));
+            return Some(duty.verdict_by_request(outcome_of(noted), noted, summary));
+        }
+
+        let due = self.question.due;
+        let is_in_time = |noted: &NodeRequest<'_>, lead_ms: u64| {
+            due.is_none_or(|due| {
+                noted.request.reaches_into(Period { from_ms: due.from_ms.saturating_sub(lead_ms), ..due })
+            })
+        };
+        let is_reveal = |noted: &NodeRequest<'_>| noted.request.operation == SigningType::RandaoReveal.name();
+        if let Some(noted) = unsigned.clone().find(|noted| is_reveal(noted) && is_in_time(noted, RANDAO_LEAD_MS)) {
+            let summary = format!("{} A client needs that before it can ask for a block.", request_sentence(noted));
+            return Some(duty.verdict_by_request(outcome_of(noted), noted, summary));
+        }
+
+        let noted = unsigned.find(|noted| noted.request.is_unread() && is_in_time(noted, 0))?;
+        let summary = format!("{} That may have been for a block.", request_sentence(noted));
+        Some(duty.verdict_by_request(DutyOutcome::Unknown, noted, summary))
     }
 
     /// No request is on record.
     fn judge_silence(&self, duty: Duty) -> DutyVerdict {
         let due = self.question.due;
-        if due.is_some_and(|due| due.from_ms > self.question.now_ms) {
-            return duty.verdict(DutyOutcome::NotAsked, "It is not due yet.".to_owned());
+        if let Some(ahead_ms) = due.and_then(|due| due.from_ms.checked_sub(self.question.now_ms)) {
+            let hint = if ahead_ms > YEAR_MS && !self.question.is_one_slot { " Did you mean a slot?" } else { "" };
+            return duty.verdict(DutyOutcome::NotAsked, format!("It is not due yet.{hint}"));
         }
         if let Some(formed_ms) =
             self.archive.formed_ms.filter(|formed_ms| due.is_some_and(|due| due.to_ms <= *formed_ms))
@@ -240,21 +285,35 @@ impl<'a> Evidence<'a> {
         }
 
         // Few validators propose in a given epoch, so an outage says nothing about a block without a slot.
-        if let Some(outage) = self.outage_of_all_nodes().filter(|_| duty != Duty::Block(None)) {
-            let condition = match duty {
-                Duty::Attestation if self.question.is_one_slot => "",
-                Duty::Attestation => " That is the cause if the validator's slot fell into this time.",
-                Duty::Block(_) => " That matters only if the validator was the proposer.",
-            };
-            return duty.verdict(DutyOutcome::Failed, format!("{outage}{condition}"));
+        if let Some(due) = due.filter(|_| duty != Duty::Block(None))
+            && let Some(outage) = ClusterOutage::find(due, self.archive, self.members)
+        {
+            return self.judge_outage(duty, due, &outage);
         }
 
         let advice = self.advice(duty);
         if self.gaps.is_empty() {
             duty.verdict(DutyOutcome::NotAsked, format!("No request reached the cluster. {advice}"))
         } else {
-            duty.verdict(DutyOutcome::Unknown, format!("Some records are missing, as listed below. {advice}"))
+            duty.verdict(
+                DutyOutcome::Unknown,
+                format!("No request is on record, but some records are missing. {advice}"),
+            )
         }
+    }
+
+    fn judge_outage(&self, duty: Duty, due: Period, outage: &ClusterOutage) -> DutyVerdict {
+        if duty != Duty::Attestation {
+            let summary = "No request arrived. If the validator was the proposer, the cause is probably the outage.";
+            return duty.verdict(DutyOutcome::Unknown, summary.to_owned());
+        }
+
+        // A moment's outage must not hide a client that is down.
+        let summary = format!("No request arrived. {}", outage.sentence());
+        if outage.period.length_ms() * 3 >= due.length_ms() && !outage.is_start_unknown {
+            return duty.verdict(DutyOutcome::Failed, summary);
+        }
+        duty.verdict(DutyOutcome::Unknown, format!("{summary} That need not be the cause. {}", self.advice(duty)))
     }
 
     fn advice(&self, duty: Duty) -> String {
@@ -268,54 +327,21 @@ impl<'a> Evidence<'a> {
             return "There is still time for it.".to_owned();
         }
 
-        let connections = if self.nodes.iter().any(|(_, evidence)| !evidence.refused_connections.is_empty()) {
-            " The nodes refused connections at that time, as listed below."
-        } else {
-            ""
-        };
+        let mut advice = String::new();
+        if self.nodes.iter().any(|(_, evidence)| !evidence.refused_callers.is_empty()) {
+            advice += "The nodes turned callers away at that time, as listed below. ";
+        }
+        if self.nodes.iter().any(|(_, evidence)| !evidence.outages.is_empty()) {
+            advice += "The client may have tried only a node that was down, as listed below. ";
+        }
         match self.archive.signed_for_others {
-            0 => format!("Check the validator client and its beacon node, and the balancer or sidecar.{connections}"),
+            0 => advice + "Check the validator client and its beacon node, and the balancer or sidecar.",
             others => format!(
-                "The cluster signed {} for other validators at that time, so check this one's client and its beacon \
-                 node.{connections}",
+                "{advice}The cluster signed {} for other validators at that time, so check this one's client and its \
+                 beacon node.",
                 count(others, "message")
             ),
         }
-    }
-
-    /// The longest time in which no node was ready while the duty was due, in words.
-    fn outage_of_all_nodes(&self) -> Option<String> {
-        let due = self.question.due?;
-        let running = self.nodes.iter().filter(|(_, evidence)| evidence.begins_ms < due.to_ms);
-        let of_node = |(_, evidence): &(u64, &NodeEvidence)| {
-            joined(evidence.outages.iter().map(|outage| self.narrowed(outage)).collect())
-        };
-        let common = running.map(of_node).reduce(|common, next| {
-            common.iter().flat_map(|one| next.iter().filter_map(|other| one.overlap(*other))).collect()
-        })?;
-
-        let relevant = common.into_iter().filter_map(|period| period.overlap(due));
-        let longest = relevant.max_by_key(|period| period.to_ms - period.from_ms)?;
-
-        let mut causes = Vec::new();
-        for (node, evidence) in &self.nodes {
-            let outage = evidence.outages.iter().find(|outage| outage.period.overlap(longest).is_some());
-            causes.extend(outage.map(|outage| format!("node {node}: {}", outage.reason)));
-        }
-        Some(format!(
-            "No request arrived, and no node could sign from {} to {} ({}).",
-            format_ms(longest.from_ms),
-            format_ms(longest.to_ms),
-            causes.join("; ")
-        ))
-    }
-
-    /// All nodes cannot have been down while the cluster signed, so a crash counts only from its last signature on.
-    fn narrowed(&self, outage: &Outage) -> Period {
-        let Period { from_ms, to_ms } = outage.period;
-        let last_signed_ms =
-            self.archive.active_seconds.iter().map(|second| (second + 1) * 1000).rfind(|ms| *ms <= to_ms);
-        Period { from_ms: last_signed_ms.filter(|_| outage.is_crash).map_or(from_ms, |ms| ms.max(from_ms)), to_ms }
     }
 
     fn events(&self) -> Vec<DutyEvent> {
@@ -343,7 +369,7 @@ impl<'a> Evidence<'a> {
 
         for (node, evidence) in &self.nodes {
             events.extend(evidence.outages.iter().map(|outage| describe_outage(*node, outage)));
-            events.extend(evidence.refused_connections.iter().map(|refused| describe_connection(*node, refused)));
+            events.extend(evidence.refused_callers.iter().map(|refused| describe_refused_caller(*node, refused)));
         }
 
         let mut elections: Vec<_> = self.nodes.iter().flat_map(|(_, evidence)| evidence.elections.clone()).collect();
@@ -362,7 +388,7 @@ impl<'a> Evidence<'a> {
 
 /// Sentences about the records that are missing.
 fn gaps(question: &Question, archive: &ArchiveEvidence, members: &Members) -> Vec<String> {
-    let mut gaps = Vec::from_iter(archive.gap.iter().map(|gap| format!("Whether it was signed: {gap}.")));
+    let mut gaps = Vec::from_iter(archive.gap.iter().map(|gap| format!("Whether it was signed, because {gap}.")));
 
     let relevant_from_ms = question.due.map_or(question.now_ms, |due| due.from_ms.min(question.now_ms));
     let relevant_from_ms = relevant_from_ms.max(archive.formed_ms.unwrap_or(0));
@@ -375,19 +401,11 @@ fn gaps(question: &Question, archive: &ArchiveEvidence, members: &Members) -> Ve
                 format_ms(late.begins_ms)
             ));
         }
-        gaps.extend(reasons.into_iter().map(|reason| format!("What failed at node {node}: {reason}.")));
+        gaps.extend(
+            reasons
+                .into_iter()
+                .map(|reason| format!("Whether requests failed at node {node}, whose records are missing: {reason}.")),
+        );
     }
     gaps
-}
-
-/// Joins periods that touch. They are in order.
-fn joined(mut periods: Vec<Period>) -> Vec<Period> {
-    periods.dedup_by(|next, previous| {
-        let touches = next.from_ms <= previous.to_ms;
-        if touches {
-            previous.to_ms = previous.to_ms.max(next.to_ms);
-        }
-        touches
-    });
-    periods
 }

@@ -9,6 +9,7 @@ mod archive;
 mod audit_log;
 mod availability;
 mod judge;
+mod outage;
 mod question;
 #[cfg(test)]
 mod tests;

@@ -36,6 +36,10 @@ impl Period {
         self.from_ms <= time_ms && time_ms < self.to_ms
     }
 
+    pub const fn length_ms(self) -> u64 {
+        self.to_ms.saturating_sub(self.from_ms)
+    }
+
     pub fn overlap(self, other: Self) -> Option<Self> {
         let overlap = Self { from_ms: self.from_ms.max(other.from_ms), to_ms: self.to_ms.min(other.to_ms) };
         (overlap.from_ms < overlap.to_ms).then_some(overlap)
@@ -52,6 +56,8 @@ pub(super) struct Question {
     pub is_one_slot: bool,
     /// The time of the slot or epoch, if the genesis time is known.
     pub due: Option<Period>,
+    /// The time of its whole epoch, in any slot of which the validator may have to attest.
+    pub epoch_time: Option<Period>,
     /// When a request for it could have come.
     pub searched: Period,
     pub now_ms: u64,
@@ -85,14 +91,26 @@ impl Question {
             Period { from_ms: after_slots(first_slot - epoch_slot), to_ms: after_slots(last_slot - epoch_slot + 1) }
         });
 
-        // Some messages are signed an epoch ahead, and an attestation can be included until the end of the next epoch.
         let epoch_ms = network.epoch_duration_ms();
+        let epoch_time = epoch_start_ms.map(|from_ms| Period { from_ms, to_ms: from_ms.saturating_add(epoch_ms) });
+
+        // Some messages are signed an epoch ahead, and an attestation can be included until the end of the next epoch.
         let searched = match epoch_start_ms.filter(|start_ms| *start_ms <= now_ms) {
             Some(start_ms) => Period { from_ms: start_ms.saturating_sub(epoch_ms), to_ms: start_ms + 2 * epoch_ms },
             None => Period { from_ms: now_ms.saturating_sub(RECENT_MS), to_ms: u64::MAX },
         };
 
-        Ok(Self { pubkey, epoch, first_slot, last_slot, is_one_slot: slot.is_some(), due, searched, now_ms })
+        Ok(Self {
+            pubkey,
+            epoch,
+            first_slot,
+            last_slot,
+            is_one_slot: slot.is_some(),
+            due,
+            epoch_time,
+            searched,
+            now_ms,
+        })
     }
 
     pub const fn slots(&self) -> RangeInclusive<Slot> {
@@ -109,6 +127,10 @@ impl Question {
 
     pub fn is_due_at(&self, time_ms: u64) -> bool {
         self.due.is_some_and(|due| due.contains(time_ms))
+    }
+
+    pub fn is_in_epoch(&self, time_ms: u64) -> bool {
+        self.epoch_time.is_some_and(|epoch| epoch.contains(time_ms))
     }
 
     /// Whether a search that began at `started` and has reached the records of `reached_ms` must end.

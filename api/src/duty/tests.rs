@@ -1,13 +1,14 @@
 //! Verdicts for made-up archives and audit logs, written by the recorder that nodes run.
 
 use super::archive::ArchiveEvidence;
-use super::audit_log::{self, NodeEvidence};
+use super::audit_log::{self, Members, NodeEvidence};
 use super::availability::Recorder;
-use super::judge::{self, Members};
+use super::judge;
 use super::question::{Question, When};
 use crate::audit::{AuditSink, Auditor, StoredLine};
 use crate::wire::{DutyOutcome, DutyReport};
 use consigner_raft::Recorded;
+use consigner_rules::command::{HistoryImport, ImportedAttestation};
 use consigner_rules::{AgreedDuty, AuditEntry, Change, Network, PublicKey, Root, Violation};
 use futures::future::BoxFuture;
 use serde_json::{Value, json};
@@ -64,7 +65,7 @@ impl Node {
     /// It has been ready for ten minutes at this second.
     fn ready_until(second: i64) -> Self {
         let log = Arc::new(Log::default());
-        let node = Self { recorder: Recorder::start(Auditor::to_log_only(), 0), log, now: 0 };
+        let node = Self { recorder: Recorder::start(Auditor::to_log_only(), 1, 0), log, now: 0 };
         node.start("first", second - 600).ready(second)
     }
 
@@ -75,7 +76,7 @@ impl Node {
 
     fn start(self, why: &str, now: i64) -> Self {
         let node = Self { now, ..self }.checkpoint(why);
-        Self { recorder: Recorder::start(Auditor::new(node.log.clone()), at(now)), ..node }
+        Self { recorder: Recorder::start(Auditor::new(node.log.clone()), 1, at(now)), ..node }
     }
 
     fn run(mut self, readiness: &Result<(), String>, until: i64) -> Self {
@@ -160,6 +161,12 @@ fn a_refusal_names_its_rule_and_the_record_that_it_conflicts_with() {
     let report = explain(&[(-5, signed(KEY, later)), (4, refused(below))], [healthy()]);
     assert_attestation(&report, DutyOutcome::Refused, "It conflicts with the attestation 399999->400001, signed at");
 
+    let attestation =
+        ImportedAttestation { max_source_epoch: EPOCH - 1, max_target_epoch: EPOCH + 1, at_max_target: None };
+    let import = Change::HistoryMerged(HistoryImport { public_key: KEY, block: None, attestation: Some(attestation) });
+    let report = explain(&[(-5, import), (4, refused(below))], [healthy()]);
+    assert_attestation(&report, DutyOutcome::Refused, "399999->400001, from a history that was imported");
+
     let double = Violation::DoubleVote { source_epoch: EPOCH - 1, target_epoch: EPOCH, stored_source: EPOCH - 1 };
     let report = explain(&[(4, signed(KEY, VOTE)), (5, refused(double))], [healthy()]);
     assert_attestation(&report, DutyOutcome::Signed, "client nimbus was refused");
@@ -167,14 +174,31 @@ fn a_refusal_names_its_rule_and_the_record_that_it_conflicts_with() {
 }
 
 #[test]
+fn a_follower_that_starts_reports_no_election_until_the_leader_changes() {
+    let log = Arc::new(Log::default());
+    let elections = || log.0.lock().unwrap().iter().filter(|line| line["operation"] == "election").count();
+    let mut recorder = Recorder::start(Auditor::new(log.clone()), 2, at(0));
+
+    recorder.check(Ok(()), Some(1), at(1));
+    assert_eq!(elections(), 0);
+
+    recorder.check(Ok(()), Some(3), at(2));
+    assert_eq!(elections(), 1);
+}
+
+#[test]
 fn a_record_whose_signature_never_left_is_a_failure_but_a_retry_that_succeeds_is_none() {
     let rows = [(4, signed(KEY, VOTE))];
 
     let closed_key = Node::ready_until(4).answers("ATTESTATION", "failed", Some(1));
-    assert_attestation(&explain(&rows, [closed_key.evidence()]), DutyOutcome::Failed, "the signature did not leave");
+    assert_attestation(&explain(&rows, [closed_key.evidence()]), DutyOutcome::Failed, "got no signature");
 
-    let timed_out = Node::ready_until(6).answers("ATTESTATION", "failed", None);
-    assert_attestation(&explain(&rows, [timed_out.evidence()]), DutyOutcome::Failed, "the signature did not leave");
+    let timed_out_twice =
+        Node::ready_until(3).answers("ATTESTATION", "failed", None).ready(6).answers("ATTESTATION", "failed", None);
+    assert_attestation(&explain(&rows, [timed_out_twice.evidence()]), DutyOutcome::Unknown, "got no signature");
+
+    let malformed = Node::ready_until(6).answers("sign", "failed", None);
+    assert_attestation(&explain(&rows, [malformed.evidence()]), DutyOutcome::Signed, "4.0 s into the slot");
 
     let before_the_retry = Node::ready_until(3).answers("ATTESTATION", "failed", None);
     assert_attestation(&explain(&rows, [before_the_retry.evidence()]), DutyOutcome::Signed, "for client teku");
@@ -188,11 +212,31 @@ fn a_record_whose_signature_never_left_is_a_failure_but_a_retry_that_succeeds_is
 }
 
 #[test]
-fn a_failed_randao_reveal_explains_a_block_that_was_never_asked_for() {
-    let report = explain(&[], [Node::ready_until(0).answers("RANDAO_REVEAL", "failed", None).evidence()]);
+fn a_signature_is_in_doubt_until_its_node_is_known_to_have_lived_on() {
+    let crashed = || Node::ready_until(4).start("start", 60).ready(70).evidence();
+    let doubt = "may not have left";
 
-    let outcomes: Vec<_> = report.duties.iter().map(|verdict| verdict.outcome).collect();
-    assert_eq!(outcomes, [DutyOutcome::NotAsked, DutyOutcome::Failed]);
+    let after_the_restart = explain(&[(4, signed(KEY, VOTE)), (65, signed(PublicKey([8; 48]), VOTE))], [crashed()]);
+    assert_attestation(&after_the_restart, DutyOutcome::Signed, doubt);
+
+    let before_the_crash = explain(&[(4, signed(KEY, VOTE)), (30, signed(PublicKey([8; 48]), VOTE))], [crashed()]);
+    assert!(!before_the_crash.duties[0].summary.contains(doubt), "{before_the_crash:#?}");
+}
+
+#[test]
+fn a_failed_randao_reveal_or_an_unread_request_counts_only_for_the_block_of_its_time() {
+    use DutyOutcome::{Failed, NotAsked, Refused, Unknown};
+
+    for (second, operation, outcome, expected) in [
+        (0, "RANDAO_REVEAL", "failed", [NotAsked, Failed]),
+        (40, "RANDAO_REVEAL", "failed", [NotAsked, NotAsked]),
+        (4, "sign", "refused", [Refused, Unknown]),
+        (40, "sign", "refused", [Refused, NotAsked]),
+    ] {
+        let report = explain(&[], [Node::ready_until(second).answers(operation, outcome, None).evidence()]);
+        let outcomes: Vec<_> = report.duties.iter().map(|verdict| verdict.outcome).collect();
+        assert_eq!(outcomes, expected, "{report:#?}");
+    }
 }
 
 #[test]
@@ -207,6 +251,13 @@ fn silence_is_a_failure_only_if_no_node_was_ready() {
         assert_attestation(&explain(&[], [healthy(), healthy(), down()]), DutyOutcome::NotAsked, "No request reached");
     }
 
+    let blip = Node::ready_until(3).without_quorum(5).ready(60).evidence();
+    assert_attestation(&explain(&[], [blip]), DutyOutcome::Unknown, "Check the validator client");
+
+    let silent = || Err("it runs an earlier version".to_owned());
+    assert_attestation(&explain(&[], [stopped(), silent(), silent()]), DutyOutcome::Unknown, "records are missing");
+    assert_attestation(&explain(&[], [alone(), stopped(), silent()]), DutyOutcome::Failed, NO_QUORUM);
+
     let earlier = Node::ready_until(-20).without_quorum(-2).ready(60).evidence();
     assert_attestation(&explain(&[], [earlier]), DutyOutcome::NotAsked, "No request reached");
 }
@@ -216,7 +267,7 @@ fn a_power_cut_does_not_explain_a_duty_from_before_the_last_signature() {
     let crashed = || Node::ready_until(100).start("start", 900).ready(910).evidence();
     let other = || signed(PublicKey([8; 48]), VOTE);
 
-    assert_attestation(&explain(&[(-30, other())], [crashed(), crashed()]), DutyOutcome::Failed, "lost power");
+    assert_attestation(&explain(&[(-30, other())], [crashed(), crashed()]), DutyOutcome::Unknown, "lost power");
     assert_attestation(
         &explain(&[(4, other()), (90, other())], [crashed(), crashed()]),
         DutyOutcome::NotAsked,

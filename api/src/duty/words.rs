@@ -12,7 +12,7 @@ pub(super) fn describe_record(record: &Record) -> String {
     let request = format!("the {} for client {}{node}", describe_duty(record.duty), record.client);
 
     match (&record.violation, &record.conflicts_with) {
-        (None, _) => format!("the cluster signed {request}"),
+        (None, _) => format!("the cluster agreed to sign {request}"),
         (Some(rule), None) => format!("the cluster refused {request}: {rule}"),
         (Some(rule), Some(rival)) => format!("the cluster refused {request}: {rule}. It conflicts with {rival}"),
     }
@@ -41,8 +41,8 @@ pub(super) fn describe_outage(node: u64, outage: &Outage) -> DutyEvent {
     DutyEvent { time_ms: outage.period.from_ms, text }
 }
 
-pub(super) fn describe_connection(node: u64, refused: &Request) -> DutyEvent {
-    let text = format!("node {node} refused a connection of {}{}: {}", refused.client, times(refused), refused.reason);
+pub(super) fn describe_refused_caller(node: u64, refused: &Request) -> DutyEvent {
+    let text = format!("node {node} turned away {}{}: {}", refused.client, times(refused), refused.reason);
     DutyEvent { time_ms: refused.time_ms, text }
 }
 

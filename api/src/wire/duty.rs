@@ -71,7 +71,7 @@ impl DutyVerdict {
             DutyOutcome::Refused => "refused",
             DutyOutcome::Failed => "failed",
             DutyOutcome::NotAsked => "never asked for",
-            DutyOutcome::Unknown => "no request on record",
+            DutyOutcome::Unknown => "uncertain",
         };
         format!("{duty}: {outcome}")
     }
@@ -89,7 +89,7 @@ pub enum DutyOutcome {
     Failed,
     /// No request reached the cluster, although it was ready.
     NotAsked,
-    /// No request is on record, but some records are missing.
+    /// The records allow more than one answer; the summary says which.
     Unknown,
 }
 

@@ -4,15 +4,18 @@ use crate::access::AccessArgs;
 use crate::exit::{CommandError, CommandResult, Exit, failed};
 use crate::records::{print_line, printed_json};
 use clap::Args;
-use consigner_api::client::CallError;
+use consigner_api::client::{Answer, CallError, ClusterClient};
 use consigner_api::wire::{DutyReport, path};
 use consigner_base::error::one_line;
 use consigner_base::time::format_with_millis;
 use consigner_rules::PublicKey;
+use http::StatusCode;
 use std::time::Duration;
 
 /// The nodes search for less than that.
 const TIMEOUT: Duration = Duration::from_secs(60);
+
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Args)]
 #[command(after_help = EXAMPLES)]
@@ -42,7 +45,7 @@ pub(super) async fn main(args: &ExplainArgs) -> CommandResult {
     let when = slot.or(args.epoch.map(|epoch| format!("&epoch={epoch}"))).unwrap_or_default();
     let path = format!("{}?pubkey={}{when}", path::HISTORY_EXPLAIN, args.pubkey);
 
-    let report: DutyReport = args.access.admin()?.get_json(&path, TIMEOUT).await.map_err(with_advice)?.json()?;
+    let report: DutyReport = ask(&args.access.admin()?, &path).await.map_err(with_advice)?.json()?;
 
     if !printed_json(args.access.json, &report) {
         print(&report);
@@ -50,9 +53,29 @@ pub(super) async fn main(args: &ExplainArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
+/// Asks only nodes that are running, those that are ready first. A frozen one would cost the whole time of a search.
+async fn ask(client: &ClusterClient, path: &str) -> Result<Answer, CallError> {
+    let mut nodes = client.ask_each(async |node| node.probe("/ready", PROBE_TIMEOUT).await).await;
+    nodes.retain(|(_, status)| status.is_some());
+    nodes.sort_by_key(|(_, status)| *status != Some(StatusCode::OK));
+
+    let mut last_error = None;
+    for (url, _) in nodes {
+        match client.only(url).get_json(path, TIMEOUT).await {
+            Err(error) if error.is_unknown_path() => last_error = Some(error),
+            answer => return answer,
+        }
+    }
+    match last_error {
+        Some(error) => Err(error),
+        // For the reason why each is silent.
+        None => client.get_json(path, PROBE_TIMEOUT).await,
+    }
+}
+
 fn with_advice(error: CallError) -> CommandError {
     let advice = if error.is_unknown_path() {
-        "that node runs an earlier version: name an upgraded one with --endpoint"
+        "the nodes run an earlier version: upgrade one, or use `consigner audit show` on their hosts"
     } else if error.may_pass() {
         "a cluster without a quorum signs nothing and explains nothing; `consigner cluster status` says what is wrong"
     } else {

@@ -10,6 +10,9 @@ use serde_bytes::ByteBuf;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+/// A member that is frozen must not cost the whole time of a search.
+const ALIVE_WITHIN: Duration = Duration::from_secs(3);
+
 impl Cluster {
     /// Sets how this node answers [`Self::search_audit_logs`]; only the first call counts.
     pub fn answer_audit_searches(&self, search: OnAuditSearch) {
@@ -26,6 +29,8 @@ impl Cluster {
             let question = ByteBuf::from(question);
             let answer = if id == self.node_id() {
                 self.search_audit_here(question).await
+            } else if let Err(silent) = self.status_within(id, &member, ALIVE_WITHIN).await {
+                Err(silent)
             } else {
                 let call = self.peers.links.call((id, &member), wire::AUDIT_SEARCH, &question, timeout).await;
                 call.unwrap_or_else(|error| Err(describe(&error)))

@@ -43,7 +43,6 @@ fn explained(site: &Site, key: PublicKey, slot: u64, outcome: &str) -> Value {
             .output()
             .unwrap();
         let report: Value = serde_json::from_slice(&output.stdout).ok()?;
-        println!("{report}");
         (report["duties"][0]["outcome"] == outcome).then_some(report)
     })
 }
@@ -70,7 +69,6 @@ async fn each_fate_of_a_duty_is_explained_from_the_records_of_all_nodes() {
     };
 
     assert!(matches!(vote("teku", 2, known, 1).await, Signed::Signature(_)));
-    let signed_ms = now_ms();
     assert!(matches!(vote("nimbus", 3, known, 2).await, Signed::Refused(_)));
     let report = explained(&site, known, slot, "signed");
     assert_eq!((&report["duties"][0]["client"], &report["duties"][0]["node"]), (&json!("teku"), &json!(2)));
@@ -91,19 +89,20 @@ async fn each_fate_of_a_duty_is_explained_from_the_records_of_all_nodes() {
 
     explained(&site, silent, slot + 320, "not_asked");
 
-    // A crash is dated by the cluster's last signature, to the second.
-    eventually("the next second", || (now_ms() > signed_ms + 1_000).then_some(()));
     let readiness = "audit show --config cluster/node1/consigner.yaml --operation readiness --last 1";
     eventually("node 1 to record that it is ready", || site.ends(0, readiness).contains("DONE").then_some(()));
     site.kill("node2");
     site.kill("node3");
     eventually("node 1 to record the outage", || site.ends(0, readiness).contains("FAILED").then_some(()));
-    let slot_of_outage = slot_now();
+    let slot_of_outage = slot_now() + 1;
     assert_says(
         &site.ends(1, &format!("history explain --dir cluster --pubkey {silent}")),
         &["consigner cluster status"],
     );
 
+    // Only an outage of a third of the slot counts as the cause.
+    let slot_ago = |ms: u64| chain.network().slot_at_time(now_ms() - ms).unwrap();
+    eventually("a long enough outage", || (slot_ago(4_500) >= slot_of_outage).then_some(()));
     site.start("node2");
     site.start("node3");
     site.ends(0, "cluster status --dir cluster --wait 2min");
