@@ -24,11 +24,16 @@ use tokio::net::TcpStream;
 /// How long one node may take to answer, the connection included.
 const DEADLINE: Duration = Duration::from_secs(3);
 
+/// How the nodes of all releases begin their refusal of a caller from another cluster.
+const OTHER_CLUSTER: &str = "this node belongs to cluster ";
+
 /// What is at the address of an old member.
 enum Found {
     Nobody,
     /// That member, or another node of its cluster.
     OldCluster(String),
+    /// A node of neither cluster. An earlier restore of the same backup leaves such nodes, with the same keys.
+    ThirdCluster(String),
     Unclear(String),
     /// No name server says whether its name still exists.
     Unresolved(String),
@@ -48,6 +53,11 @@ pub async fn ask_old_members(
         match found {
             Found::Nobody => {}
             Found::OldCluster(who) => old.push(who),
+            Found::ThirdCluster(who) => bail!(
+                "a node of another cluster runs in the place of {who}. If it comes from an earlier restore, it holds the \
+                 same keys: stop that cluster for good, and name its newest backup or disk as the source. If it has \
+                 other keys, keep this machine from reaching that address. Then repeat"
+            ),
             Found::Unclear(who) => unclear.push(who),
             Found::Unresolved(who) => bail!(
                 "cannot check that the old cluster has stopped: {who}. Repair DNS, or put that name with its last \
@@ -91,9 +101,11 @@ async fn ask(member: &OldMember, new: ClusterId, tls: &Arc<ClientConfig>) -> Fou
     }
 
     match channel.call(wire::WHO, &headers, body, DEADLINE, wire::BODY_BYTES_MAX).await {
-        // A node of another cluster refuses this one and names its own.
-        Ok((_, said)) if String::from_utf8_lossy(&said).contains(&cluster.to_string()) => Found::OldCluster(who),
-        Ok(_) => Found::Nobody,
+        Ok((_, answer)) => match String::from_utf8_lossy(&answer) {
+            text if text.contains(&cluster.to_string()) => Found::OldCluster(who),
+            text if text.contains(OTHER_CLUSTER) => Found::ThirdCluster(who),
+            _ => Found::Nobody,
+        },
         Err(error) if is_anybody_at(peer_addr).await => Found::Unclear(format!("{who}: {}", one_line(&error))),
         Err(_) => Found::Nobody,
     }

@@ -219,8 +219,12 @@ async fn nothing_is_resumed_while_a_node_of_the_old_cluster_runs() {
     let behind = cluster.may_resume(now_ms() - 3_600_000).await.unwrap_err();
     assert!(behind.to_string().starts_with("the clock of this machine is behind"), "{behind}");
 
-    // A listener that accepts the connection without identifying itself may be an old member.
+    // A second restore of the same backup must not sign beside the first.
     lab.stop(1).await;
+    let second = ask_old_members(&restored.old_members, ClusterId([0x77; 16]), &config).await.unwrap_err().to_string();
+    assert!(second.starts_with("a node of another cluster runs") && second.contains(&addresses[1]), "{second}");
+
+    // A listener that accepts the connection without identifying itself may be an old member.
     let stranger = tokio::net::TcpListener::bind(&addresses[0]).await.unwrap();
     let hangs_up = tokio::spawn(async move { while stranger.accept().await.is_ok() {} });
     let refused = cluster.may_resume(now_ms()).await.unwrap_err();
