@@ -33,6 +33,17 @@ pub(super) fn add_common_files(plan: &Plan, node: &Node, batch: &mut Batch) -> R
 pub(super) fn add_shared_files(plan: &Plan, dir: &Path, batch: &mut Batch) -> CommandResult<()> {
     let master_keys = [shared::master_key_files(plan)?, plan.master_keys.clone()].concat();
 
+    for node in &plan.nodes {
+        let config = shared::config(plan, node)?;
+        let is_missing = |file: &&String| config.contains(*file) && !dir.join(file).exists();
+        if let Some(file) = plan.master_keys.iter().filter(|file| file.starts_with(shared::FOLDER)).find(is_missing) {
+            return Err(usage(format!(
+                "{} is missing, and the nodes need this master key. Copy it back from a node's folder or from your safe",
+                dir.join(file).display()
+            )));
+        }
+    }
+
     for file in shared::files(dir)? {
         let content = batch::read_bytes(&dir.join(&file))?;
         for node in &plan.nodes {

@@ -6,7 +6,7 @@ use super::holder::Holder;
 use super::host::Host;
 use super::plan::{Node, OPERATOR, Plan, holder_name};
 use super::steps::Steps;
-use super::{derive, revoke, shared};
+use super::{derive, lockout, revoke, shared};
 use crate::exit::{CommandResult, Exit, usage};
 use clap::Args;
 use consigner_net::IpAllowlist;
@@ -102,6 +102,7 @@ pub(super) fn node(args: &NodeArgs) -> CommandResult {
     let outside = node.host.address().or(node.host.listen).filter(|address| !allowlist.allows(*address));
     plan.allow.extend(outside.map(|address| address.to_string()));
     shared::read_settings(&mut plan, dir)?;
+    lockout::check_shared_lists(&plan)?;
 
     let holders = Holder::of_node(&plan, &node);
     let mut batch = enrolled(&plan, dir, &holders)?;

@@ -9,11 +9,21 @@ case $* in
 "")
     set -x
     COPY_CERTIFICATES
+    set +x
+    # The nodes look for new files twice a second, and the next step relies on them.
+    sleep 2
     rm -f PENDING
+    if [ -d /etc/consigner-backup ]; then
+        echo "hand-out.sh: the backup timer has its own copy of its folder, in /etc/consigner-backup: install that again" >&2
+    fi
+    if [ -e NOT_RESTARTED ]; then
+        echo "hand-out.sh: warning: new settings, such as the first revocation, take effect only with --restart" >&2
+    fi
     ;;
 --restart)
     set -x
     RESTART_NODES
+    rm -f NOT_RESTARTED
     ;;
 *)
     echo "hand-out.sh: the only option is --restart" >&2

@@ -11,6 +11,9 @@ use std::path::Path;
 /// Names the step whose files the hosts may not have yet. The script deletes it.
 pub(super) const PENDING: &str = "ca/not-handed-out";
 
+/// Exists while the nodes may lack settings that they get only with a restart. The script deletes it.
+const NOT_RESTARTED: &str = "not-restarted";
+
 /// `None` for a trial, whose nodes run in their folders.
 pub(super) fn script(plan: &Plan) -> Option<String> {
     if plan.is_trial() {
@@ -29,6 +32,7 @@ pub(super) fn script(plan: &Plan) -> Option<String> {
     let script = include_str!("hand-out.sh")
         .replace("COPY_CERTIFICATES", &[steps.tls_commands(), balancer].concat().join("\n    "))
         .replace("PENDING", PENDING)
+        .replace("NOT_RESTARTED", NOT_RESTARTED)
         .replace("RESTART_NODES", &steps.restart_commands().join("\n    "));
     Some(script)
 }
@@ -49,6 +53,17 @@ pub(super) fn note_pending(plan: &Plan, dir: &Path, step: &str) -> Result<()> {
         batch.replace(PENDING, format!("{step}\n"), PUBLIC);
     }
     batch.write()
+}
+
+/// Notes that copying certificates is not enough, so that the script can warn.
+pub(super) fn note_restart(plan: &Plan, batch: &mut Batch) {
+    if !plan.is_trial() {
+        batch.replace(
+            NOT_RESTARTED,
+            "The nodes may lack the newest settings: run `sh hand-out.sh --restart`.\n",
+            PUBLIC,
+        );
+    }
 }
 
 /// Refuses a step while the hosts may lack the files of another. Repeating that one is safe.

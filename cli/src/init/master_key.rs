@@ -2,14 +2,13 @@
 
 use super::batch::Batch;
 use super::certificates::random_hex;
-use super::plan::{Plan, Sealer};
-use super::{shared, texts};
+use super::lockout::admin_client;
+use super::plan::{Plan, SEALING_KEY, Sealer};
+use super::shared;
 use crate::exit::{CommandResult, failed, usage};
-use consigner_api::client::{ClusterClient, keys};
+use consigner_api::client::keys;
 use consigner_base::error::one_line;
 use consigner_keys::{LocalSealer, Sealer as _};
-use consigner_net::ClientTls;
-use consigner_node::config::profile::Profile;
 use consigner_node::files::SECRET;
 use std::path::Path;
 
@@ -21,11 +20,20 @@ const OVERRIDES: [&str; 4] = [
     "keys.sealer.local.passphrase-file",
 ];
 
+/// How the names of all key files but the first begin.
+const NUMBERED: &str = "master-";
+
 /// Writes a new key file, and makes it the one in use. The others still open what they have wrapped.
 pub(super) fn add(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     check_is_managed(plan)?;
+    if let [current, _, ..] = plan.master_keys.as_slice() {
+        return Err(usage(format!(
+            "the change to {current} is not finished, so no further key is made. Restart the nodes with their folders, \
+             then run `consigner keys rewrap` and `consigner init update --drop-old-master-keys`"
+        )));
+    }
 
-    let mut files = (2_u32..).map(|number| format!("{}/master-{number}.key", shared::FOLDER));
+    let mut files = (2_u32..).map(|number| format!("{}/{NUMBERED}{number}.key", shared::FOLDER));
     let is_taken = |file: &String| {
         dir.join(file).exists() || plan.nodes.iter().any(|node| dir.join(node.name()).join(file).exists())
     };
@@ -45,7 +53,7 @@ pub(super) async fn drop_old(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     let [current, _, ..] = plan.master_keys.as_slice() else { return Ok(()) };
     let wanted = LocalSealer::from_key_file(&dir.join(current))?.master();
 
-    let answer = keys::data_keys(&admin_client(plan, dir)?).await;
+    let answer = keys::data_keys(&admin_client(plan, plan.first_admin(), dir)?).await;
     let data_keys = answer.map_err(|error| {
         failed(format!("the cluster cannot say whether it still needs the old master key: {}", one_line(&error)))
     })?;
@@ -61,6 +69,26 @@ pub(super) async fn drop_old(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     Ok(())
 }
 
+/// Puts the former key files that the directory still has back into the settings, since older backups need them.
+pub(super) fn recall_former(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
+    if plan.master_keys.is_empty() {
+        return Ok(());
+    }
+
+    let prefix = format!("{}/{NUMBERED}", shared::FOLDER);
+    let is_numbered = |file: &String| {
+        let number = file.strip_prefix(&prefix).and_then(|rest| rest.strip_suffix(".key"));
+        number.is_some_and(|number| number.parse::<u32>().is_ok())
+    };
+
+    for file in shared::files(dir)?.into_iter().filter(is_numbered).chain([SEALING_KEY.to_owned()]) {
+        if dir.join(&file).exists() && !plan.master_keys.contains(&file) {
+            plan.master_keys.push(file);
+        }
+    }
+    Ok(())
+}
+
 fn check_is_managed(plan: &Plan) -> CommandResult<()> {
     if !matches!(plan.sealer, Sealer::Local) || shared::sets_any(plan, &OVERRIDES)? {
         return Err(usage(format!(
@@ -70,14 +98,4 @@ fn check_is_managed(plan: &Plan) -> CommandResult<()> {
         )));
     }
     Ok(())
-}
-
-fn admin_client(plan: &Plan, dir: &Path) -> CommandResult<ClusterClient> {
-    let file = dir.join(texts::profile_file(plan, plan.first_admin()));
-    let profile = Profile::default().complete(Some(&file), false, &|_| None).map_err(usage)?;
-
-    let Profile { endpoints, ca: Some(ca), cert: Some(cert), key: Some(key), .. } = profile else {
-        return Err(usage(format!("{} must name ca, cert and key", file.display())));
-    };
-    Ok(ClusterClient::new(endpoints, &ClientTls { cert, key, ca }, 1)?)
 }

@@ -13,6 +13,7 @@ mod extend;
 mod hand_out;
 mod holder;
 mod host;
+mod lockout;
 mod master_key;
 mod plan;
 mod renew;

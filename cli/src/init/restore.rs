@@ -9,7 +9,7 @@ use super::create::check_empty;
 use super::holder::Holder;
 use super::plan::Plan;
 use super::steps::Steps;
-use super::{derive, hand_out, revoke, shared};
+use super::{derive, hand_out, master_key, revoke, shared};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
@@ -49,6 +49,7 @@ pub(super) fn main(RestoreArgs { dir, to }: &RestoreArgs) -> CommandResult {
         node.joins = place > 0;
     }
     shared::read_settings(&mut plan, dir)?;
+    master_key::recall_former(&mut plan, dir)?;
 
     let source = Batch::new(dir);
     let mut batch = Batch::new(to);

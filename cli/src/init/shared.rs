@@ -1,7 +1,7 @@
 //! What the operator adds to all nodes: the settings in `shared.yaml`, and the files in `shared/`.
 
 use super::batch;
-use super::plan::{Node, Plan};
+use super::plan::{Node, PLAN_FILE, Plan};
 use super::texts;
 use crate::exit::{CommandResult, usage};
 use consigner_api::ClientPolicy;
@@ -32,6 +32,14 @@ const DERIVED_SETTINGS: [&str; 11] = [
 /// Reads `shared.yaml` into the plan, if every node would accept it.
 pub(super) fn read_settings(plan: &mut Plan, dir: &Path) -> CommandResult<()> {
     let file = dir.join(SETTINGS_FILE);
+    if !file.exists() && parse(&plan.shared_settings)?.value != Value::Map(Vec::new()) {
+        return Err(usage(format!(
+            "{} is missing, so the nodes would lose its settings. Put it back; {PLAN_FILE} has its last text. To drop \
+             the settings, leave the file empty",
+            file.display()
+        )));
+    }
+
     let text = if file.exists() { batch::read(&file).map_err(usage)?.to_string() } else { String::new() };
     let shared = parse(&text).map_err(|error| usage(format!("{}:{}: {}", file.display(), error.line, error.what)))?;
 
@@ -84,7 +92,7 @@ fn forget_lines(tree: &mut Tree) {
     }
 }
 
-fn settings(plan: &Plan) -> Result<Settings> {
+pub(super) fn settings(plan: &Plan) -> Result<Settings> {
     Ok(config::settings_in(Path::new(SETTINGS_FILE), parse(&plan.shared_settings)?))
 }
 

@@ -4,7 +4,7 @@ use super::batch::Batch;
 use super::holder::Holder;
 use super::plan::{Node, Plan};
 use super::steps::Steps;
-use super::{derive, hand_out, master_key, revoke, shared};
+use super::{derive, hand_out, lockout, master_key, revoke, shared};
 use crate::exit::{CommandResult, Exit, usage};
 use crate::output;
 use clap::Args;
@@ -31,8 +31,8 @@ pub(super) struct UpdateArgs {
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     retire: Vec<String>,
     /// Revoke the certificates of these names, comma-separated: all of one that is retired or removed, else those of its
-    /// former keys
-    #[arg(long, value_name = "NAME", value_delimiter = ',')]
+    /// former keys. A node must have left the cluster first
+    #[arg(long, value_name = "NAME", value_delimiter = ',', conflicts_with = "remove")]
     revoke: Vec<String>,
     /// Make a new master key for the nodes; they keep the old one until --drop-old-master-keys
     #[arg(long)]
@@ -50,6 +50,14 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     remove_nodes(&mut plan, &args.remove)?;
     retire_names(&mut plan, &args.retire)?;
 
+    lockout::check_shared_lists(&plan)?;
+    if shared::admits_by_policy(&plan) && !shared::admits_by_policy(&old) {
+        lockout::check_policy_exists(&plan, dir).await?;
+    }
+    if args.revoke.iter().any(|name| *name == plan.admin || plan.further_admins.contains(name)) {
+        lockout::check_an_operator_remains(&plan, dir).await?;
+    }
+
     let mut batch = Batch::new(dir);
     revoke::remember(&Holder::gone(&old, &plan), &mut batch);
     if !args.revoke.is_empty() {
@@ -62,6 +70,9 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     }
 
     derive::add_shared_files(&plan, dir, &mut batch)?;
+    if has_new_settings(&old, &plan) {
+        hand_out::note_restart(&plan, &mut batch);
+    }
     let edited = derive::refresh(Some(&old), &plan, &mut batch)?;
     batch.write()?;
 
@@ -80,6 +91,12 @@ pub(super) async fn main(args: &UpdateArgs) -> CommandResult {
     Ok(Exit::Done)
 }
 
+fn has_new_settings(old: &Plan, plan: &Plan) -> bool {
+    plan.shared_settings != old.shared_settings
+        || plan.master_keys != old.master_keys
+        || plan.has_revocation_lists != old.has_revocation_lists
+}
+
 fn print_next_steps(args: &UpdateArgs, old: &Plan, steps: &Steps<'_>) {
     let plan = steps.plan;
     if !args.remove.is_empty() {
@@ -88,11 +105,8 @@ fn print_next_steps(args: &UpdateArgs, old: &Plan, steps: &Steps<'_>) {
 
     let takes_out_only = !(args.remove.is_empty() && args.retire.is_empty() && args.revoke.is_empty())
         && (args.retire.is_empty() || shared::admits_by_policy(plan));
-    let has_new_settings = plan.shared_settings != old.shared_settings
-        || plan.master_keys != old.master_keys
-        || plan.has_revocation_lists != old.has_revocation_lists;
 
-    if has_new_settings || !takes_out_only {
+    if has_new_settings(old, plan) || !takes_out_only {
         steps.restart_nodes();
     } else if !args.revoke.is_empty() {
         steps.hand_out_revocation_lists();

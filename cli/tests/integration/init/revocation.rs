@@ -1,5 +1,6 @@
-//! Revocation lists of `consigner init`, on running nodes.
+//! Revocation lists of `consigner init` on running nodes, and changes that would lock everybody out.
 
+use super::running::formed_alone;
 use super::site::{Site, assert_says};
 use crate::common::START;
 use consigner_testkit::need;
@@ -49,4 +50,35 @@ async fn every_certificate_of_a_replaced_key_is_revoked_and_no_other() {
     site.ends(0, "init restore --dir cluster --to restored");
     assert_eq!(site.files("restored/ca/revoked").len(), site.files("cluster/ca/revoked").len());
     assert_eq!(site.read("restored/node2/tls/api-crl.pem"), site.read("cluster/node2/tls/api-crl.pem"));
+}
+
+#[test]
+#[ignore = "needs bash"]
+fn an_administrator_is_revoked_only_once_the_cluster_obeys_another() {
+    let site = formed_alone("", |_| {});
+    let revoke = format!("{UPDATE} --retire admin --revoke admin");
+    site.ends(0, "init admin --dir cluster second");
+
+    assert_says(&site.ends(2, &revoke), &["would lock out the last administrator", "--grant second=operator"]);
+    site.ends(0, "policy apply --dir cluster --grant second=viewer");
+    site.ends(2, &revoke);
+
+    site.ends(0, "policy apply --dir cluster --grant second=operator");
+    // The test has edited it, for a data directory of its own.
+    std::fs::remove_file(site.path("cluster/node1/consigner.yaml")).unwrap();
+    assert!(!site.ends(0, &revoke).contains("cannot be asked"));
+}
+
+#[test]
+#[ignore = "needs bash"]
+fn a_cluster_without_a_policy_keeps_its_clients_and_an_administrator() {
+    let site = formed_alone("--no-policy", |_| {});
+    site.ends(0, "init admin --dir cluster second");
+    assert_says(&site.ends(2, &format!("{UPDATE} --retire admin --revoke admin")), &["would lock out"]);
+
+    site.write("cluster/shared.yaml", "api: {admins: [third]}\n");
+    assert_says(&site.ends(2, UPDATE), &["lacks the administrator admin"]);
+
+    site.write("cluster/shared.yaml", "api: {clients: [\"@policy\"]}\n");
+    assert_says(&site.ends(2, UPDATE), &["the cluster has none, so all signing would stop"]);
 }

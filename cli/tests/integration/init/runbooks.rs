@@ -97,6 +97,7 @@ fn the_runbooks_lose_no_duty() {
         "ssh root@10.0.0.2 grep -q shared/master /etc/consigner/consigner.yaml
         if ssh root@10.0.0.2 grep sealing.key /etc/consigner/consigner.yaml; then exit 1; fi
         ssh root@10.0.0.2 test ! -e node2
+        test ! -e cluster/not-restarted
         SLOT=$((($(date +%s) - 1742213400) / 12))
         ",
         &format!("{{\n{}}} >explained\n", commands(MISSED_DUTY)),

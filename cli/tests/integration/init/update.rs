@@ -1,6 +1,7 @@
 //! The folders follow `shared.yaml` and the list of nodes.
 
 use super::site::{Site, assert_says};
+use consigner_testkit::need;
 
 const UPDATE: &str = "init update --dir cluster";
 
@@ -31,6 +32,9 @@ fn shared_settings_and_files_reach_present_future_and_restored_nodes() {
         assert!(output.status.success(), "{output:?}");
     }
 
+    std::fs::remove_file(site.path("cluster/shared.yaml")).unwrap();
+    assert_says(&site.ends(2, UPDATE), &["the nodes would lose its settings"]);
+
     site.write("cluster/shared.yaml", "");
     site.ends(0, UPDATE);
     assert_eq!(site.read("cluster/node1/consigner.yaml"), plain);
@@ -45,6 +49,9 @@ fn a_wrong_setting_is_named_and_changes_nothing() {
         ("log: {level: debug}\nlgo: 1", "shared.yaml:2: lgo"),
         ("raft: {heartbeat: 10s}", "raft.heartbeat"),
         ("node: {id: 1}", "node.id: `consigner init` chooses it"),
+        ("api: {clients: [teku]}", "lacks the client validator"),
+        ("api: {host-allowlist: [a, c, localhost]}", "lacks the host b"),
+        ("api: {host-allowlist: [a, b, c]}", "lacks the host localhost"),
         ("[1]", "a mapping"),
         ("a: [", "shared.yaml:"),
     ] {
@@ -166,17 +173,33 @@ cluster/plan.json and restored/plan.json differ
 }
 
 #[test]
-fn each_new_master_key_has_a_file_of_its_own_and_the_nodes_keep_all_older_ones() {
+fn each_new_master_key_has_a_file_of_its_own_and_a_restore_has_all_older_ones() {
     let site = initialised();
+    let new_key = format!("{UPDATE} --new-master-key");
+    assert_says(&site.ends(0, &new_key), &["keys rewrap"]);
+    assert_says(&site.ends(2, &new_key), &["the change to shared/master-2.key is not finished"]);
+    assert!(site.path("cluster/not-restarted").exists());
 
-    for _rotation in 0..2 {
-        assert_says(&site.ends(0, &format!("{UPDATE} --new-master-key")), &["keys rewrap"]);
-    }
+    // As --drop-old-master-keys leaves it, which needs a running cluster.
+    let mut plan: serde_json::Value = serde_json::from_str(&site.read("cluster/plan.json")).unwrap();
+    plan["master_keys"] = serde_json::json!(["shared/master-2.key"]);
+    site.write("cluster/plan.json", &plan.to_string());
+    (1..=3).for_each(|id| std::fs::remove_file(site.path(&format!("cluster/node{id}/consigner.yaml"))).unwrap());
 
-    let files = r#"key-file: shared/master-3.key, previous-key-files: ["shared/master-2.key", "sealing.key"]"#;
-    assert_says(&site.read("cluster/node3/consigner.yaml"), &[files]);
+    site.ends(0, &new_key);
     assert_eq!(site.read("cluster/node3/shared/master-3.key"), site.read("cluster/shared/master-3.key"));
     assert_ne!(site.read("cluster/shared/master-2.key"), site.read("cluster/shared/master-3.key"));
+    assert!(!site.read("cluster/node3/consigner.yaml").contains("sealing.key"));
+
+    site.ends(0, "init restore --dir cluster --to restored");
+    let files = r#"key-file: shared/master-3.key, previous-key-files: ["shared/master-2.key", "sealing.key"]"#;
+    assert_says(&site.read("restored/node3/consigner.yaml"), &[files]);
+    assert_eq!(site.read("restored/node3/sealing.key"), site.read("cluster/sealing.key"));
+
+    std::fs::remove_file(site.path("cluster/shared/master-3.key")).unwrap();
+    for command in [UPDATE, "init node --dir cluster d", "init restore --dir cluster --to again"] {
+        assert_says(&site.ends(2, command), &["cluster/shared/master-3.key is missing"]);
+    }
 
     site.write("cluster/shared.yaml", "keys: {sealer: {local: {key-file: shared/own.key}}}\n");
     assert_says(&site.ends(2, &format!("{UPDATE} --new-master-key")), &["change keys.sealer in shared.yaml"]);
@@ -198,14 +221,14 @@ fn an_administrator_with_a_limited_role_never_takes_the_operators_place() {
 #[test]
 fn a_comment_does_not_hand_access_to_the_policy() {
     let site = Site::new();
-    site.ends(0, "init --to cluster --network hoodi --host a --no-policy");
+    site.init_three("--no-policy");
     let retire = format!("{UPDATE} --retire validator");
 
     site.write("cluster/shared.yaml", "# api: {clients: [\"@policy\"]}\n");
     assert_says(&site.ends(2, &retire), &["would leave api.clients empty"]);
 
     site.write("cluster/shared.yaml", "api: {clients: [\"@policy\"]}\n");
-    site.ends(0, &retire);
+    assert_says(&site.ends(0, &retire), &["make sure that the cluster has a policy"]);
 }
 
 #[test]
@@ -214,4 +237,30 @@ fn commands_that_cannot_use_the_directory_say_what_they_need() {
 
     assert_says(&site.ends(2, "connect --dir cluster"), &["cluster/clients/NAME"]);
     assert_says(&site.ends(2, "audit show --dir cluster"), &["--config /etc/consigner/consigner.yaml"]);
+}
+
+#[test]
+#[ignore = "needs bash, tar and xz"]
+fn a_directory_of_the_last_release_takes_every_command() {
+    need::program("xz");
+    let site = Site::new();
+    site.shell(&format!("tar -xJf '{}/tests/released/babbffb0.init.tar.xz'", env!("CARGO_MANIFEST_DIR")));
+    let config = site.read("cluster/node1/consigner.yaml");
+    let master_key = site.read("cluster/sealing.key");
+
+    site.ends(0, "init renew --dir cluster");
+    assert_eq!(site.read("cluster/node1/consigner.yaml"), config);
+
+    // That release wrote other lines for a host with a name.
+    assert_says(&site.ends(3, UPDATE), &["haproxy.cfg was edited or written by another version"]);
+    std::fs::remove_file(site.path("cluster/haproxy/haproxy.cfg")).unwrap();
+    site.ends(0, UPDATE);
+
+    site.ends(0, "init client --dir cluster teku");
+    site.ends(0, "init node --dir cluster 10.0.0.4");
+    site.ends(0, &format!("{UPDATE} --new-master-key"));
+    site.ends(0, "init restore --dir cluster --to restored");
+
+    assert_says(&site.read("restored/node4/consigner.yaml"), &[r#"clients: ["validator", "teku"]"#, "master-2.key"]);
+    assert_eq!(site.read("restored/node4/sealing.key"), master_key);
 }

@@ -1,0 +1,119 @@
+//! Refuses changes of the directory that would shut out the cluster's own clients or its last administrator.
+
+use super::plan::Plan;
+use super::shared::{self, SETTINGS_FILE};
+use super::texts;
+use crate::exit::{CommandResult, usage};
+use crate::output;
+use consigner_api::ClientPolicy;
+use consigner_api::client::{CallError, ClusterClient, QUICK_TIMEOUT};
+use consigner_api::wire::{CheckPolicy, CurrentPolicy, PolicyChecked, path};
+use consigner_base::error::one_line;
+use consigner_net::{ClientTls, HostAllowlist};
+use consigner_node::config::profile::Profile;
+use http::StatusCode;
+use std::path::Path;
+
+/// A list in the shared settings replaces the derived one, so it must still name everybody.
+pub(super) fn check_shared_lists(plan: &Plan) -> CommandResult<()> {
+    let settings = shared::settings(plan)?;
+    let list = |key: &str| settings.is_set(key).then(|| settings.texts(key));
+    let lacks = |key: &str, entry: &str| {
+        Err(usage(format!(
+            "{key} in {SETTINGS_FILE} replaces the list that `consigner init` derives, and lacks {entry}. Add that, or \
+             take the setting out"
+        )))
+    };
+
+    if let Some(clients) = list("api.clients").map(ClientPolicy::from_setting)
+        && let Some(name) = plan.active_clients().find(|name| !clients.allows(Some(name)))
+    {
+        return lacks("api.clients", &format!("the client {name}"));
+    }
+
+    if let Some(admins) = list("api.admins").map(ClientPolicy::from_setting)
+        && !shared::admits_by_policy(plan)
+        && !plan.active_operators().any(|name| admins.allows(Some(name)))
+    {
+        return lacks("api.admins", &format!("the administrator {}", plan.first_admin()));
+    }
+
+    if let Some(entries) = list("api.host-allowlist") {
+        let allowlist = HostAllowlist::parse(&entries).map_err(usage)?;
+        let mut hosts = plan.nodes.iter().map(|node| &node.host).chain([&plan.balancer]);
+        if let Some(host) = hosts.find(|host| !allowlist.allows(&host.authority())) {
+            return lacks("api.host-allowlist", &format!("the host {}", host.name));
+        }
+    }
+    Ok(())
+}
+
+/// Nodes that leave their clients to the policy admit nobody while there is none.
+pub(super) async fn check_policy_exists(plan: &Plan, dir: &Path) -> CommandResult<()> {
+    let client = admin_client(plan, plan.first_admin(), dir)?;
+
+    match client.get(path::POLICY).await {
+        Ok(CurrentPolicy { policy: Some(_), .. }) => Ok(()),
+        Ok(CurrentPolicy { policy: None, .. }) => Err(usage(format!(
+            "api.clients in {SETTINGS_FILE} leaves the clients to the policy, but the cluster has none, so all signing \
+             would stop. Run `consigner policy apply` first"
+        ))),
+        Err(error) => {
+            warn_unchecked("has a policy", &error);
+            Ok(())
+        }
+    }
+}
+
+/// Before an administrator's certificate is revoked: the cluster must obey one that remains.
+pub(super) async fn check_an_operator_remains(plan: &Plan, dir: &Path) -> CommandResult<()> {
+    for name in plan.active_operators() {
+        match may_change_access(&admin_client(plan, name, dir)?, name).await {
+            Ok(true) => return Ok(()),
+            Ok(false) | Err(CallError::Status { status: StatusCode::FORBIDDEN, .. }) => {}
+            Err(error) => {
+                warn_unchecked(&format!("admits {name}"), &error);
+                return Ok(());
+            }
+        }
+    }
+
+    Err(usage(format!(
+        "--revoke would lock out the last administrator: the cluster does not admit {0} as one yet. First run `consigner \
+         policy apply --grant {0}=operator` with the present administrator's profile or, without a policy, restart the \
+         nodes with their new folders",
+        plan.first_admin()
+    )))
+}
+
+async fn may_change_access(client: &ClusterClient, name: &str) -> Result<bool, CallError> {
+    // Without a policy, whoever may read it is in `api.admins`.
+    let current: CurrentPolicy = client.get(path::POLICY).await?;
+    if current.policy.is_none() {
+        return Ok(true);
+    }
+
+    let request =
+        CheckPolicy { r#as: vec![format!("cn:{name}")], key: None, operation: "admin.policy-write".to_owned() };
+    let checked: PolicyChecked = client.post_within(path::POLICY_CHECK, &request, QUICK_TIMEOUT).await?;
+    Ok(checked.allowed)
+}
+
+/// The directory must remain usable while the cluster is lost or not yet formed.
+fn warn_unchecked(condition: &str, error: &CallError) {
+    output::complain(&format!(
+        "warning: make sure that the cluster {condition} before you hand out the folders. It cannot be asked: {}",
+        one_line(error)
+    ));
+}
+
+/// A client with the profile of one of the directory's administrators.
+pub(super) fn admin_client(plan: &Plan, name: &str, dir: &Path) -> CommandResult<ClusterClient> {
+    let file = dir.join(texts::profile_file(plan, name));
+    let profile = Profile::default().complete(Some(&file), false, &|_| None).map_err(usage)?;
+
+    let Profile { endpoints, ca: Some(ca), cert: Some(cert), key: Some(key), .. } = profile else {
+        return Err(usage(format!("{} must name ca, cert and key", file.display())));
+    };
+    Ok(ClusterClient::new(endpoints, &ClientTls { cert, key, ca }, 1)?)
+}
