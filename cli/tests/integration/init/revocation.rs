@@ -60,8 +60,13 @@ fn an_administrator_is_revoked_only_once_the_cluster_obeys_another() {
     site.ends(0, "init admin --dir cluster second");
 
     assert_says(&site.ends(2, &revoke), &["would lock out the last administrator", "--grant second=operator"]);
-    site.ends(0, "policy apply --dir cluster --grant second=viewer");
-    site.ends(2, &revoke);
+
+    // Reading the policy is not enough.
+    let policy = site.read("cluster/admin/policy.yaml").replace("[admin.status]", "[admin.policy-read]");
+    site.write("policy.yaml", &policy.replace(r#""second"}, roles: [operator]"#, r#""second"}, roles: [viewer]"#));
+    site.ends(0, "policy apply --dir cluster policy.yaml");
+    site.ends(0, "policy show --profile cluster/admins/second/profile.yaml");
+    assert_says(&site.ends(2, &revoke), &["would lock out the last administrator"]);
 
     site.ends(0, "policy apply --dir cluster --grant second=operator");
     // The test has edited it, for a data directory of its own.
