@@ -99,9 +99,17 @@ async fn a_running_node_serves_renewed_certificates() {
     let before = site.files("cluster");
     let serial = "openssl x509 -noout -serial -in cluster/admin/cert.pem";
     let first_serial = site.shell(serial);
+    let first_certificate = site.certificate("cluster/admin/cert.pem");
 
     site.ends(0, "init renew --dir cluster --days 200");
-    let after = site.files("cluster/ca cluster/node1/tls cluster/clients cluster/admin cluster/haproxy");
+    let mut after = site.files("cluster/ca cluster/node1/tls cluster/clients cluster/admin cluster/haproxy");
+
+    // The former certificates are kept, so that they can be revoked.
+    let replaced = site.files("cluster/ca/replaced");
+    assert_eq!(replaced.len(), 5);
+    assert!(replaced.values().any(|(_, der)| *der == first_certificate.der));
+    after.retain(|name, _| !replaced.contains_key(name));
+
     let changed =
         after.iter().filter(|(name, file)| before[*name] != **file).map(|(name, _)| name.rsplit('/').next().unwrap());
     let certificates = "cert.pem identity.p12 cert.pem identity.p12 cert.pem health.pem node1-api.pem node1-peer.pem";
