@@ -1,22 +1,15 @@
 //! The page that explains a duty. It has no script.
 
-use super::parts::{card, explanation, key, state, with_code};
+use super::parts::{card, explanation, head, key, state, with_code};
 use crate::wire::{DutyOutcome, DutyReport, Level, path};
 use consigner_base::time::format_with_millis;
-use maud::{DOCTYPE, Markup, PreEscaped, html};
+use maud::{DOCTYPE, Markup, html};
 
-pub(super) fn page(report: &DutyReport, style: &str) -> Markup {
+pub(super) fn page(report: &DutyReport) -> Markup {
     html! {
         (DOCTYPE)
         html lang="en" {
-            head {
-                meta charset="utf-8";
-                meta name="viewport" content="width=device-width, initial-scale=1";
-                meta name="color-scheme" content="light dark";
-                title { (report.title()) " · Consigner" }
-                link rel="icon" href="data:,";
-                style { (PreEscaped(style)) }
-            }
+            (head(&report.title(), &html! { link rel="icon" href="data:,"; }))
             body {
                 header { p.brand { "Consigner" } }
                 main #duty {

@@ -16,11 +16,10 @@ use consigner_base::time::format_ms;
 use http::header::{ACCEPT, CACHE_CONTROL, CONTENT_SECURITY_POLICY, REFERRER_POLICY, X_CONTENT_TYPE_OPTIONS};
 use http::{HeaderMap, Method};
 use maud::{DOCTYPE, Markup, PreEscaped, html};
-use parts::{icon, sentence, with_code};
+use parts::{STYLE, head, icon, sentence, with_code};
 use sha2::{Digest as _, Sha256};
 use std::sync::LazyLock;
 
-const STYLE: &str = include_str!("style.css");
 const SCRIPT: &str = include_str!("live.js");
 
 /// Allows these two texts, the icon in the page itself, and asking this node again.
@@ -40,7 +39,7 @@ pub(crate) async fn get(admin: Admin) -> Result<Response, ApiError> {
 
 /// The page that explains a duty.
 pub(crate) fn of_duty(report: &DutyReport) -> Response {
-    respond(duty::page(report, STYLE))
+    respond(duty::page(report))
 }
 
 fn respond(page: Markup) -> Response {
@@ -67,17 +66,13 @@ fn page(document: &Document) -> Markup {
     let overview = &document.overview;
     let node = overview.name_of(document.status.node);
     let time = format_ms(overview.time_ms);
+    let icon_link =
+        html! { link rel="icon" href=(favicon(overview.verdict.level)) data-stale=(favicon(Level::Notice)); };
+
     html! {
         (DOCTYPE)
         html lang="en" {
-            head {
-                meta charset="utf-8";
-                meta name="viewport" content="width=device-width, initial-scale=1";
-                meta name="color-scheme" content="light dark";
-                title { (overview.verdict.headline) " · Consigner" }
-                link rel="icon" href=(favicon(overview.verdict.level)) data-stale=(favicon(Level::Notice));
-                style { (PreEscaped(STYLE)) }
-            }
+            (head(&overview.verdict.headline, &icon_link))
             body {
                 header {
                     p.brand { "Consigner" }

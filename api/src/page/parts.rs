@@ -1,11 +1,27 @@
-//! The small pieces that the page repeats.
+//! The small pieces that the pages repeat.
 
 use crate::overview::Document;
 use crate::overview::words::relative;
 use crate::wire::{Level, path};
 use consigner_base::time::format_ms;
 use consigner_rules::PublicKey;
-use maud::{Markup, html};
+use maud::{Markup, PreEscaped, html};
+
+pub(super) const STYLE: &str = include_str!("style.css");
+
+/// The head of every page. `favicon` is its `link` element.
+pub(super) fn head(title: &str, favicon: &Markup) -> Markup {
+    html! {
+        head {
+            meta charset="utf-8";
+            meta name="viewport" content="width=device-width, initial-scale=1";
+            meta name="color-scheme" content="light dark";
+            title { (title) " · Consigner" }
+            (favicon)
+            style { (PreEscaped(STYLE)) }
+        }
+    }
+}
 
 /// The outline and the mark of a level's icon, as SVG paths: each level has a shape of its own.
 pub(super) const fn shape(level: Level) -> (&'static str, &'static str) {
