@@ -109,7 +109,8 @@ fn write(options: &mut OpenOptions, path: &Path, content: &[u8], mode: u32) -> i
     file.sync_all()
 }
 
-fn sync_directory(path: &Path) -> io::Result<()> {
+/// Makes the name of a file that was created or renamed survive a power cut.
+pub fn sync_directory(path: &Path) -> io::Result<()> {
     let parent = match path.parent() {
         Some(parent) if !parent.as_os_str().is_empty() => parent.to_owned(),
         _ => PathBuf::from("."),

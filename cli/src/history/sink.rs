@@ -62,8 +62,7 @@ impl Sink {
         partial.handle.sync_all()?;
         std::fs::rename(&partial.temporary, &partial.path)?;
         partial.done = true;
-        let parent = partial.path.parent().filter(|parent| !parent.as_os_str().is_empty());
-        File::open(parent.unwrap_or(Path::new(".")))?.sync_all()
+        consigner_node::files::sync_directory(&partial.path)
     }
 }
 

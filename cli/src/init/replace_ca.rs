@@ -19,8 +19,7 @@ use consigner_base::error::{Context as _, Result, one_line};
 use consigner_base::time;
 use consigner_net::tls::{Side, verify_chain};
 use consigner_node::certs::{Authority, Usage};
-use consigner_node::files::PUBLIC;
-use std::fs::File;
+use consigner_node::files::{PUBLIC, sync_directory};
 use std::io::ErrorKind;
 use std::path::Path;
 
@@ -74,9 +73,8 @@ pub(super) fn switch(plan: &Plan, ca: Ca, dir: &Path) -> CommandResult<()> {
     }
 
     // Otherwise a power cut could bring the old CA back after the new one's certificates are written.
-    let folder = dir.join("ca");
-    let synced = File::open(&folder).and_then(|folder| folder.sync_all());
-    Ok(synced.with_context(|| format!("{} cannot be written", folder.display()))?)
+    let synced = sync_directory(&dir.join(ca.cert_file()));
+    Ok(synced.with_context(|| format!("{} cannot be written", dir.join("ca").display()))?)
 }
 
 /// Deletes the previous CA, and has the folders trust only the current one.
