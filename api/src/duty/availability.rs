@@ -35,6 +35,8 @@ pub async fn record_availability(app: Arc<App>, node_ready: NodeReadiness) {
             Leadership::Unknown => None,
         };
         recorder.check(check_ready(&app, &node_ready), leader, now_ms());
+
+        // Readiness also ends with time alone, as when a certificate expires, and a late tick shows a frozen process.
         tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }

@@ -100,17 +100,18 @@ impl Node {
     }
 
     fn answers(self, operation: &'static str, outcome: &'static str, log_index: Option<u64>) -> Self {
-        let (identity, reason) = ("teku".to_owned(), "the reason".to_owned());
         let entry = AuditEntry {
             time_ms: at(self.now),
-            identity,
+            identity: "teku".to_owned(),
             operation,
+            key: Some(KEY),
+            epoch: Some(EPOCH),
             outcome,
-            reason,
+            reason: "the reason".to_owned(),
             log_index,
             ..AuditEntry::default()
         };
-        self.log.note(AuditEntry { key: Some(KEY), epoch: Some(EPOCH), ..entry });
+        self.log.note(entry);
         self
     }
 

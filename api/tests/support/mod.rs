@@ -212,7 +212,8 @@ impl Ask {
         }
 
         let request = self.request.extension(peer).body(self.body).unwrap();
-        let (method, uri) = (request.method().clone(), request.uri().clone());
+        let method = request.method().clone();
+        let uri = request.uri().clone();
         let (parts, body) = router.clone().oneshot(request).await.unwrap().into_parts();
         let body = body.collect().await.unwrap().to_bytes();
         let answer = Answer {
