@@ -21,6 +21,7 @@ use tokio::net::TcpStream;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout};
 use tokio_util::either::Either;
+use tokio_util::sync::CancellationToken;
 
 use super::ChannelError;
 use crate::dial;
@@ -73,6 +74,8 @@ pub(super) type Sender = http2::SendRequest<Full<Bytes>>;
 /// A connection, and the verified certificate that the server showed on it.
 pub(super) struct Connected {
     pub(super) sender: Sender,
+    /// Cancelled when the connection has ended.
+    pub(super) ended: CancellationToken,
     /// `None` if its names are malformed or ambiguous.
     pub(super) server: Option<Arc<PeerCertificate>>,
     /// How long connecting took: a few round trips.
@@ -150,7 +153,8 @@ async fn connect_over(
         }
         let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
         let server = leaf.and_then(|leaf| PeerCertificate::parse(leaf).ok()).map(Arc::new);
-        Ok(Connected { sender: greet(stream, &addr, proof).await?, server, took: began.elapsed(), is_detour })
+        let (sender, ended) = greet(stream, &addr, proof).await?;
+        Ok(Connected { sender, ended, server, took: began.elapsed(), is_detour })
     };
     timeout(greeting_timeout, greeting)
         .await
@@ -162,7 +166,7 @@ async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
     io: I,
     to: &Arc<str>,
     proof: Option<ServerProof>,
-) -> io::Result<Sender> {
+) -> io::Result<(Sender, CancellationToken)> {
     let (first, greeted) = oneshot::channel();
     let io = TokioIo::new(FirstRead { io, first: Some(first) });
     let (sender, connection) = http2::Builder::new(TokioExecutor::new())
@@ -178,11 +182,18 @@ async fn greet<I: AsyncRead + AsyncWrite + Unpin + Send + 'static>(
         .handshake(io)
         .await
         .map_err(io::Error::other)?;
+
     // Ends when the connection does, or when the last `Sender` is gone.
     let to = to.clone();
-    tokio::spawn(async move { dial::while_trusted(&to, proof, connection).await });
+    let ended = CancellationToken::new();
+    let running = ended.clone().drop_guard();
+    tokio::spawn(async move {
+        let _running = running;
+        dial::while_trusted(&to, proof, connection).await
+    });
+
     greeted.await.unwrap_or_else(|_| Err(io::ErrorKind::UnexpectedEof.into()))?;
-    Ok(sender)
+    Ok((sender, ended))
 }
 
 fn timed_out(what: &str) -> io::Error {

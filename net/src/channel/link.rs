@@ -7,6 +7,7 @@ use std::time::Duration;
 use consigner_base::backoff::Backoff;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout_at};
+use tokio_util::sync::CancellationToken;
 
 use super::ChannelError;
 use super::connect::{Connected, Sender, Target, connect, connect_patiently};
@@ -31,6 +32,7 @@ const CONNECT_ROUND_TRIPS: u32 = 3;
 /// A connection in use.
 pub(super) struct Connection {
     pub(super) sender: Sender,
+    ended: CancellationToken,
     /// The server's certificate on this connection.
     pub(super) server: Option<Arc<PeerCertificate>>,
     latency: Mutex<Latency>,
@@ -49,6 +51,10 @@ struct Latency {
 }
 
 impl Connection {
+    fn is_open(&self) -> bool {
+        !self.ended.is_cancelled() && !self.sender.is_closed()
+    }
+
     pub(super) fn asked(&self, now: Instant) {
         lock(&self.latency).since.get_or_insert(now);
     }
@@ -131,7 +137,16 @@ impl Link {
     }
 
     pub(super) fn is_up(&self) -> bool {
-        matches!(&lock(&self.state).phase, Phase::Up(conn) if !conn.sender.is_closed())
+        matches!(&lock(&self.state).phase, Phase::Up(conn) if conn.is_open())
+    }
+
+    /// Returns when the present connection ends; at once if there is none.
+    pub(super) async fn closed(&self) {
+        let ended = match &lock(&self.state).phase {
+            Phase::Up(conn) => conn.ended.clone(),
+            Phase::Down | Phase::Connecting(_) => return,
+        };
+        ended.cancelled().await;
     }
 
     pub(super) fn fell_silent(&self) -> bool {
@@ -175,7 +190,7 @@ impl Link {
     fn step(self: &Arc<Self>) -> Step {
         let mut state = lock(&self.state);
         match &state.phase {
-            Phase::Up(conn) if !conn.sender.is_closed() => {
+            Phase::Up(conn) if conn.is_open() => {
                 self.try_direct(conn);
                 return Step::Use(conn.clone());
             }
@@ -238,10 +253,10 @@ impl Link {
     fn finished(&self, result: Result<Connected, ChannelError>) -> Result<Arc<Connection>, ChannelError> {
         let mut state = lock(&self.state);
         match result {
-            Ok(Connected { sender, server, took, is_detour }) => {
+            Ok(Connected { sender, ended, server, took, is_detour }) => {
                 let direct_due = is_detour.then(|| Mutex::new(Instant::now() + DETOUR_MIN));
                 let latency = Mutex::new(Latency { since: None, usual: took, round_trip: took / CONNECT_ROUND_TRIPS });
-                let conn = Arc::new(Connection { sender, server, latency, direct_due });
+                let conn = Arc::new(Connection { sender, ended, server, latency, direct_due });
                 *state = LinkState { phase: Phase::Up(conn.clone()), ..LinkState::default() };
                 Ok(conn)
             }

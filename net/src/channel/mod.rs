@@ -96,6 +96,11 @@ impl PeerChannel {
         self.link.is_up()
     }
 
+    /// Returns when the present connection ends; at once if there is none.
+    pub async fn closed(&self) {
+        self.link.closed().await;
+    }
+
     /// Whether the last connection was given up because no answers came, rather than closed by the other side.
     pub fn fell_silent(&self) -> bool {
         self.link.fell_silent()

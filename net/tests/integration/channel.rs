@@ -13,6 +13,7 @@ use bytes::Bytes;
 use consigner_base::error::one_line;
 use consigner_net::tls::ALPN_PEER;
 use consigner_net::{ChannelError, Detour, ListenerLimits, ListenerOptions, Peer, PeerChannel, ReloadableTls};
+use futures::FutureExt as _;
 use http::{HeaderName, HeaderValue, Request, StatusCode};
 use hyper::body::Incoming;
 use tokio::task::JoinSet;
@@ -110,6 +111,22 @@ async fn a_restarted_server_is_found_again() {
     assert_eq!(body.as_ref(), b"again");
     assert!(began.elapsed() < PATIENCE, "found after {:?}", began.elapsed());
     assert_eq!(server.counters.accepted.get(), 1);
+}
+
+#[tokio::test]
+async fn the_end_of_a_connection_is_noticed_without_a_call() {
+    let pki = Pki::new();
+    let server = open(peer_listener("closed", &pki)).await;
+    let channel = pki.channel("node2", &server.host_port());
+    assert!(channel.closed().now_or_never().is_some(), "there is no connection yet");
+
+    call(&channel, b"up").await.unwrap();
+    let mut closed = std::pin::pin!(channel.closed());
+    assert!(closed.as_mut().now_or_never().is_none());
+
+    server.close().await;
+    tokio::time::timeout(PATIENCE, closed).await.unwrap();
+    assert!(!channel.is_connected());
 }
 
 #[tokio::test]
