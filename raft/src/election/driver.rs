@@ -18,6 +18,12 @@ use std::time::Duration;
 /// A loop this late was frozen or starved, so the silence meanwhile says nothing about the leader.
 pub const LATE: Duration = Duration::from_millis(100);
 
+/// Pause between two looks while a leader is missing or in doubt: short against the voters' lease.
+pub const LOOK: Duration = Duration::from_millis(10);
+
+/// Pause between two looks while all is well. They only show that this node runs, so it stays well below [`LATE`].
+pub const LOOK_AT_EASE: Duration = Duration::from_millis(50);
+
 /// How many times in a row lateness excuses silence: a machine that is always late must still elect a leader. The
 /// peers' pre-votes prevent a hasty election.
 const EXCUSES_MAX: u32 = 3;
@@ -182,6 +188,15 @@ impl Driver {
     /// The deadline of the next step, if it is before the next poll.
     pub const fn wake(&self) -> Option<Now> {
         self.wake
+    }
+
+    /// Whether no timeout can expire within [`LOOK_AT_EASE`], so that only an input calls for an earlier look.
+    pub fn is_at_ease(&self, now: Now) -> bool {
+        let later = now + LOOK_AT_EASE;
+        match self.view.quorum_silence {
+            Some(silence) => self.heartbeats && silence + LOOK_AT_EASE < self.settings.silence,
+            None => self.view.leader.is_some() && !self.suspects(later) && !self.has_relapsed(later) && !self.doubts(),
+        }
     }
 
     /// Whether this node leads, as openraft says, but no quorum has acknowledged it for a whole lease.

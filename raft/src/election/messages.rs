@@ -51,7 +51,7 @@ pub struct RaftView {
 /// Something that happened.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Input {
-    /// openraft's state, polled every few milliseconds and whenever it changes.
+    /// openraft's state, polled at short intervals and whenever it changes.
     Look(RaftView),
     /// An append or a part of a snapshot came in.
     Heard {

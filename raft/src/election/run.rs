@@ -1,5 +1,6 @@
 //! Connects the election driver to openraft, the peers and the clock, and watches who leads.
 
+use super::driver::{LOOK, LOOK_AT_EASE};
 use super::messages::{Action, Input, Now, PreVote, RaftView};
 use crate::clock;
 use crate::cluster::Cluster;
@@ -11,9 +12,6 @@ use openraft::ServerState;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// How often the driver polls openraft: short against the lease, and cheap for the processor.
-const LOOK: Duration = Duration::from_millis(10);
 
 /// Shortest sleep: the runtime's timer counts milliseconds.
 const WAKE_MIN: Duration = Duration::from_millis(1);
@@ -72,14 +70,27 @@ impl Cluster {
             let (view, leader) = self.view();
             self.perform(self.liveness.elections.step(Input::Look(view)));
             linked = self.watch_link(linked, leader);
-            let wake = self.liveness.elections.lock().wake();
-            let pause = wake.map_or(LOOK, |wake| wake.saturating_sub(self.liveness.elections.now()));
+
+            let link_closed = async {
+                match linked {
+                    Some(leader) => self.peers.links.closed(leader).await,
+                    None => std::future::pending().await,
+                }
+            };
             tokio::select! {
-                () = tokio::time::sleep(pause.clamp(WAKE_MIN, LOOK)) => {}
+                () = tokio::time::sleep(self.until_next_look()) => {}
+                () = link_closed => {}
                 () = self.liveness.elections.news.notified() => {}
                 changed = server.changed() => if changed.is_err() { return },
             }
         }
+    }
+
+    fn until_next_look(&self) -> Duration {
+        let driver = self.liveness.elections.lock();
+        let now = self.liveness.elections.now();
+        let longest = if driver.is_at_ease(now) { LOOK_AT_EASE } else { LOOK };
+        driver.wake().map_or(longest, |wake| wake.saturating_sub(now).clamp(WAKE_MIN, longest))
     }
 
     /// Records the mean fsync time since `before` as this node's own write latency.

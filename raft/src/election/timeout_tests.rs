@@ -1,13 +1,12 @@
 //! What does, and what does not, start a follower's timeouts anew.
 
-use super::driver::Driver;
+use super::driver::{Driver, LOOK, LOOK_AT_EASE};
 use super::messages::{Action, Input, Now, PreVote, RaftView, Settings};
 use crate::tests::simulation::{LEASE, X, ms};
 use std::time::Duration;
 
 const LEADER: u64 = 3;
 const TERM: u64 = 5;
-const LOOK: Duration = ms(10);
 
 /// Node 1 of three.
 struct Follower {
@@ -159,4 +158,26 @@ fn appends_of_a_suspected_leader_wait_for_one_election_at_most() {
 
     assert_eq!([delay(0, LEADER), delay(200, LEADER), delay(300, LEADER)], [ms(300), ms(100), ms(0)]);
     assert_eq!(delay(0, 2), ms(0), "a successor does not wait");
+}
+
+#[test]
+fn a_follower_is_at_ease_only_while_no_timeout_is_near() {
+    let mut follower = Follower::new();
+    follower.hear();
+    let heard = follower.now;
+
+    assert!(follower.driver.is_at_ease(heard + X - LOOK_AT_EASE));
+    assert!(!follower.driver.is_at_ease(heard + X - LOOK_AT_EASE + ms(1)));
+
+    follower.step(Input::Dropped(LEADER));
+    assert!(!follower.driver.is_at_ease(heard));
+
+    // A leader that has just come back is on probation.
+    follower.step(Input::Reconnected);
+    follower.step(Input::Gone(LEADER));
+    assert!(!follower.driver.is_at_ease(heard));
+    follower.look();
+    follower.hear();
+    assert!(follower.driver.is_at_ease(follower.now));
+    assert!(!follower.driver.is_at_ease(follower.now + LEASE * 2));
 }

@@ -117,6 +117,14 @@ impl Links {
         channels.get(&node).is_some_and(|(_, channel)| channel.is_connected())
     }
 
+    /// Returns when the connection to the peer ends; at once if there is none.
+    pub async fn closed(&self, node: u64) {
+        let channel = self.channels.lock().unwrap_or_else(PoisonError::into_inner).get(&node).cloned();
+        if let Some((_, channel)) = channel {
+            channel.closed().await;
+        }
+    }
+
     /// Whether this node gave up its last connection to the peer because no answers came.
     pub fn fell_silent(&self, node: u64) -> bool {
         let channels = self.channels.lock().unwrap_or_else(PoisonError::into_inner);

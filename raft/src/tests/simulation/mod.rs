@@ -28,6 +28,7 @@ mod tests;
 mod time;
 
 use crate::clock::SIMULATED;
+use crate::election::driver::LOOK;
 use crate::election::messages::Now;
 use calls::Reply;
 use log::Disk;
@@ -85,7 +86,7 @@ pub struct Sim {
     pub latency: Duration,
     /// A message takes up to so many milliseconds longer, and is overtaken.
     jitter: u64,
-    /// How often a driver looks when nothing happens.
+    /// How often a driver looks while it is not at ease.
     look: Duration,
     /// By time in nanoseconds, the next one last.
     queue: Vec<(u128, Box<Scheduled>)>,
@@ -101,7 +102,7 @@ impl Sim {
     }
 
     fn seeded(voters: u64, random: Random) -> Self {
-        let mut sim = Self { now: time::START, latency: ms(1), look: ms(10), random, ..Self::default() };
+        let mut sim = Self { now: time::START, latency: ms(1), look: LOOK, random, ..Self::default() };
         for id in 1..=voters {
             sim.add(id, vec![(1..=voters).collect()]);
         }

@@ -8,7 +8,7 @@ use super::time::true_wall;
 use super::{LEASE, X, ms};
 use crate::clock::{Instant, SIMULATED, millis};
 use crate::consensus::raft_types::{Entry, Vote};
-use crate::election::driver::Driver;
+use crate::election::driver::{Driver, LOOK_AT_EASE};
 use crate::election::messages::{Action, Input, Now, RaftView, Settings};
 use crate::liveness::lease::Lease;
 use crate::peer::guard::Appends;
@@ -263,7 +263,9 @@ impl Node {
                 Action::Heartbeats(true) => {}
             }
         }
-        let pause = self.driver.wake().map_or(self.look, |wake| wake.saturating_sub(self.now).clamp(ms(1), self.look));
+
+        let longest = if self.driver.is_at_ease(self.now) { self.look.max(LOOK_AT_EASE) } else { self.look };
+        let pause = self.driver.wake().map_or(longest, |wake| wake.saturating_sub(self.now).clamp(ms(1), longest));
         if self.now + pause < self.next_look {
             self.next_look = self.now + pause;
             self.after(pause, Event::Look(self.next_look));
