@@ -48,6 +48,11 @@ impl Lease {
         state.renewed.is_some_and(|renewed| renewed.age() < self.length)
     }
 
+    /// Whether the last renewal counts from `since` or later.
+    pub fn is_renewed_since(&self, since: Instant) -> bool {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner).renewed >= Some(since)
+    }
+
     /// Time since the last renewal.
     pub fn silence(&self) -> Duration {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner);

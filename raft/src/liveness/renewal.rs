@@ -20,6 +20,10 @@ const PINGS_PER_FAR_LEASE: u32 = 10;
 /// As [`PINGS_PER_LEASE`] while the lease is not alive: signatures wait for it, after an election above all.
 const PINGS_PER_DEAD_LEASE: u32 = 50;
 
+/// The age, in tenths of the lease, from which a leader also reads the votes. Appends renew it at two tenths unless a
+/// disk holds them up, and redirects end at five.
+const VOTES_FROM_TENTHS: u32 = 3;
+
 /// Renewals in flight at once.
 const RENEWALS_MAX: usize = 8;
 
@@ -82,7 +86,13 @@ async fn renew_lease(cluster: &Cluster) {
                 }
             };
             let by_votes = async {
-                if !cluster.liveness.elections.lacks_quorum()
+                let age = cluster.liveness.lease.silence();
+                if cluster.liveness.lease.is_alive() {
+                    tokio::time::sleep((lease * VOTES_FROM_TENTHS / 10).saturating_sub(age)).await;
+                }
+
+                if !cluster.liveness.lease.is_renewed_since(sent)
+                    && !cluster.liveness.elections.lacks_quorum()
                     && let Ok(Some(index)) = tokio::time::timeout_at(until, cluster.confirm_by_votes()).await
                 {
                     renew(cluster.node_id(), index, sent).await;
