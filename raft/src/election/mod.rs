@@ -8,6 +8,7 @@ pub mod driver;
 mod links_tests;
 pub mod messages;
 pub mod placement;
+pub mod resignation;
 mod run;
 pub mod state;
 #[cfg(test)]

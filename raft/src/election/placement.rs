@@ -1,5 +1,5 @@
 //! Moves leadership to the node that the operator prefers, or else to the one with the nearest quorum, because every
-//! signature waits for the leader's quorum. A leader that its followers cannot call resigns.
+//! signature waits for the leader's quorum.
 
 use crate::clock;
 use crate::cluster::Cluster;
@@ -8,7 +8,6 @@ use consigner_safety::quorum::{distance, is_quorum};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// How often a leader checks for a better one.
 const LOOK_EVERY: Duration = Duration::from_secs(10);
@@ -17,17 +16,10 @@ const LOOK_EVERY: Duration = Duration::from_secs(10);
 const LOOKS: u32 = 3;
 
 /// Timeout for moving leadership.
-const MOVE: Duration = Duration::from_secs(5);
+pub(super) const MOVE: Duration = Duration::from_secs(5);
 
 /// How much nearer the quorum of another must be: moving costs a pause, and distances vary.
 const GAIN_MIN: Duration = Duration::from_millis(10);
-
-/// Members call each other several times in this period, through a tunnel if necessary. A node that no quorum calls is
-/// refusing them, for example because its clock or trust settings are wrong.
-const DEAF: Duration = Duration::from_millis(1_200);
-
-/// How often a leader checks who calls it.
-const LISTEN_EVERY: Duration = Duration::from_millis(200);
 
 /// How suitable a node is as leader.
 #[derive(Debug, Clone, Copy)]
@@ -94,56 +86,6 @@ pub async fn place_leader(cluster: Cluster) {
             tracing::info!(node, %error, "leadership could not be moved");
         }
         found = (None, 0);
-    }
-}
-
-impl Cluster {
-    /// Whether this node leads and reaches a quorum. After a cut in both directions, the others need as long to find a
-    /// way to it as it needed to find one to them.
-    fn expects_calls(&self) -> bool {
-        self.leadership_in_raft() == Leadership::This && !self.liveness.elections.lacks_quorum()
-    }
-
-    /// Whether no quorum calls this leader, although enough voters are up to elect another.
-    fn is_unreachable_leader(&self, led_for: Duration) -> bool {
-        let links = &self.peers.links;
-        let membership = self.consensus.membership();
-        let voters = membership.get_joint_config();
-        // Followers renew their lease several times per lease length.
-        let deaf = DEAF.max(self.liveness.lease.length());
-        let calls = |node: &u64| links.silence(*node).map_or(led_for, |silence| silence.min(led_for)) < deaf;
-        let others = || membership.voter_ids().filter(|node| *node != self.node_id());
-        let up = others().filter(|node| links.is_connected(*node)).collect();
-        let calling = others().filter(calls).chain([self.node_id()]).collect();
-        is_quorum(voters, &up) && !is_quorum(voters, &calling)
-    }
-}
-
-/// Resigns if the others cannot call this leader. A leader transfer would not work: it needs this node's vote, which
-/// nobody can request. Runs until it is cancelled.
-pub async fn resign_if_unreachable(cluster: Cluster) {
-    let mut led_since = Instant::now();
-    loop {
-        // Silence is no event: it can only be looked for.
-        tokio::time::sleep(LISTEN_EVERY).await;
-        if !cluster.expects_calls() {
-            led_since = Instant::now();
-        } else if cluster.is_unreachable_leader(led_since.elapsed()) {
-            tracing::error!(
-                "the other members cannot call this leader: check its clock, and its log for refused peers"
-            );
-            let resigned = Instant::now();
-            cluster.liveness.elections.resign(true);
-            while cluster.is_unreachable_leader(led_since.elapsed()) && resigned.elapsed() < MOVE {
-                tokio::time::sleep(LISTEN_EVERY).await;
-            }
-            cluster.liveness.elections.resign(false);
-            if resigned.elapsed() >= MOVE {
-                // If nobody took over, this node is better than none for a while.
-                tokio::time::sleep(MOVE).await;
-            }
-            led_since = Instant::now();
-        }
     }
 }
 

@@ -11,7 +11,7 @@ use crate::disk::guard::DiskGuard;
 use crate::disk::recover::{self, Recovered};
 use crate::due_floor::raise::raise_due_floor;
 use crate::due_floor::{DueFloor, FLOOR_DUE};
-use crate::election::placement;
+use crate::election::{placement, resignation};
 use crate::keyring::KeyringSync;
 use crate::lifecycle::stop::close;
 use crate::lifecycle::watchdog::{publish_metrics, watch_raft};
@@ -153,7 +153,7 @@ impl Cluster {
         self.tasks.spawn("outbox", self.clone().keep_outbox());
         self.tasks.spawn("lease", keep_lease(self.clone()));
         self.tasks.spawn("placement", placement::place_leader(self.clone()));
-        self.tasks.spawn("callers", placement::resign_if_unreachable(self.clone()));
+        self.tasks.spawn("resignation", resignation::resign_if_unfit(self.clone()));
         self.tasks.spawn("membership", finish_joint_changes(self.clone()));
         self.tasks.spawn("metrics", publish_metrics(self.clone()));
         self.tasks.spawn("raft watch", watch_raft(self.clone()));

@@ -1,0 +1,180 @@
+//! Makes a leader resign that keeps its office but cannot serve its followers.
+//!
+//! A leader transfer would not work in these cases, because it needs calls to and from this node. A resigned leader
+//! falls silent instead, and the others elect a new one.
+
+use super::placement::MOVE;
+use crate::cluster::Cluster;
+use crate::types::Leadership;
+use consigner_safety::quorum::is_quorum;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Members call each other several times in this period, through a tunnel if necessary. A node that no quorum calls is
+/// refusing them, for example because its clock or trust settings are wrong.
+const DEAF: Duration = Duration::from_millis(1_200);
+
+/// How often a leader checks its links. Silence raises no event, so it must be polled.
+const LISTEN_EVERY: Duration = Duration::from_millis(200);
+
+/// A leader's links flap if it is cut off twice within this time.
+const FLAP_WINDOW: Duration = Duration::from_secs(5);
+
+/// The starts of the last two periods in which this leader was cut off.
+#[derive(Debug, Default)]
+struct Outages {
+    is_cut_off: bool,
+    previous: Option<Instant>,
+    last: Option<Instant>,
+}
+
+impl Outages {
+    fn note(&mut self, now: Instant, is_cut_off: bool) {
+        if is_cut_off && !self.is_cut_off {
+            self.previous = self.last.replace(now);
+        }
+        self.is_cut_off = is_cut_off;
+    }
+
+    fn are_frequent(&self, now: Instant) -> bool {
+        self.previous.is_some_and(|previous| now < previous + FLAP_WINDOW)
+    }
+}
+
+/// Runs until it is cancelled.
+pub async fn resign_if_unfit(cluster: Cluster) {
+    let mut led_since = Instant::now();
+    let mut outages = Outages::default();
+    loop {
+        tokio::time::sleep(LISTEN_EVERY).await;
+        if !cluster.expects_calls() {
+            led_since = Instant::now();
+        }
+        if !cluster.leads_in_raft() {
+            outages = Outages::default();
+            continue;
+        }
+        outages.note(Instant::now(), cluster.is_cut_off());
+
+        if cluster.is_unreachable_leader(led_since.elapsed()) {
+            tracing::error!(
+                "the other members cannot call this leader: check its clock, and its log for refused peers"
+            );
+            cluster.resign_while(|| cluster.is_unreachable_leader(led_since.elapsed())).await;
+            led_since = Instant::now();
+        } else if outages.are_frequent(Instant::now()) && cluster.others_have_a_quorum().await {
+            // Each short return would otherwise restart the followers' timeouts, and some would rarely get through.
+            tracing::warn!("this leader's links to the other members keep failing, so it resigns: check its network");
+            cluster.resign_while(|| cluster.leads_in_raft()).await;
+            led_since = Instant::now();
+        }
+    }
+}
+
+/// Whether a voter other than `me` has sound links to a quorum that does not need `me`. `links` holds the peers to
+/// which each node has such a link.
+fn has_quorum_without(me: u64, voters: &[BTreeSet<u64>], links: &BTreeMap<u64, BTreeSet<u64>>) -> bool {
+    links.iter().filter(|(node, _)| **node != me).any(|(node, peers)| {
+        let reached = peers.iter().copied().chain([*node]).filter(|peer| *peer != me).collect();
+        is_quorum(voters, &reached)
+    })
+}
+
+impl Cluster {
+    fn leads_in_raft(&self) -> bool {
+        self.leadership_in_raft() == Leadership::This
+    }
+
+    /// Whether this node leads and reaches a quorum. After a cut in both directions, the others need as long to find a
+    /// way to it as it needed to find one to them.
+    fn expects_calls(&self) -> bool {
+        self.leads_in_raft() && !self.liveness.elections.lacks_quorum()
+    }
+
+    /// Whether no quorum calls this leader, although enough voters are up to elect another.
+    fn is_unreachable_leader(&self, led_for: Duration) -> bool {
+        let links = &self.peers.links;
+        let membership = self.consensus.membership();
+        let voters = membership.get_joint_config();
+        // Followers renew their lease several times per lease length.
+        let deaf = DEAF.max(self.liveness.lease.length());
+        let calls = |node: &u64| links.silence(*node).map_or(led_for, |silence| silence.min(led_for)) < deaf;
+        let others = || membership.voter_ids().filter(|node| *node != self.node_id());
+        let up = others().filter(|node| links.is_connected(*node)).collect();
+        let calling = others().filter(calls).chain([self.node_id()]).collect();
+        is_quorum(voters, &up) && !is_quorum(voters, &calling)
+    }
+
+    /// Whether this leader's lease is overdue because its connections fell silent, rather than because it is busy.
+    fn is_cut_off(&self) -> bool {
+        if self.liveness.lease.vouches_for(self.node_id()) {
+            return false;
+        }
+
+        let membership = self.consensus.membership();
+        let answering = membership.voter_ids().filter(|node| !self.peers.links.fell_silent(*node)).collect();
+        !is_quorum(membership.get_joint_config(), &answering)
+    }
+
+    /// Where all links are bad, another leader would do no better.
+    async fn others_have_a_quorum(&self) -> bool {
+        let membership = self.consensus.membership();
+        let voters: BTreeSet<u64> = membership.voter_ids().collect();
+
+        let statuses = self.cluster_status().await.into_iter().filter(|(node, _)| voters.contains(node));
+        let links = statuses
+            .filter_map(|(node, status)| Some((node, status.ok()?.description.round_trips_us.into_keys().collect())))
+            .collect();
+        has_quorum_without(self.node_id(), membership.get_joint_config(), &links)
+    }
+
+    async fn resign_while(&self, is_unfit: impl Fn() -> bool) {
+        let resigned = Instant::now();
+        self.liveness.elections.resign(true);
+        while is_unfit() && resigned.elapsed() < MOVE {
+            tokio::time::sleep(LISTEN_EVERY).await;
+        }
+        self.liveness.elections.resign(false);
+
+        if resigned.elapsed() >= MOVE {
+            // If nobody took over, this node is better than none for a while.
+            tokio::time::sleep(MOVE).await;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_flap_from_the_second_outage_in_a_short_time() {
+        let start = Instant::now();
+        let mut outages = Outages::default();
+        let mut flaps_at = |second: u64, is_cut_off: bool| {
+            let now = start + Duration::from_secs(second);
+            outages.note(now, is_cut_off);
+            outages.are_frequent(now)
+        };
+
+        assert!(!flaps_at(0, true) && !flaps_at(1, true), "one long outage");
+        assert!(!flaps_at(2, false) && !flaps_at(6, true), "two that are far apart");
+        assert!(!flaps_at(7, false));
+        assert!(flaps_at(8, true) && flaps_at(9, false));
+        assert!(!flaps_at(11, false), "it is forgotten");
+    }
+
+    #[test]
+    fn a_leader_gives_way_only_to_a_quorum_that_does_not_need_it() {
+        let voters = [BTreeSet::from([1, 2, 3])];
+        let with_links = |node: u64, peers: &[u64]| {
+            has_quorum_without(1, &voters, &BTreeMap::from([(node, peers.iter().copied().collect())]))
+        };
+
+        assert!(with_links(2, &[3]));
+        assert!(!with_links(2, &[1]), "node 3 is down, or its link is lossy");
+        assert!(!with_links(2, &[1, 4]), "node 4 is a learner");
+        assert!(!with_links(1, &[2, 3]));
+    }
+}
