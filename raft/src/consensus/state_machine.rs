@@ -51,8 +51,9 @@ struct AppliedState {
     state: State,
     applied_meta: AppliedMeta,
     digests: RecentDigests,
-    /// When a node last left the membership, or may have left it unnoticed.
-    left: clock::Instant,
+    /// When a node last left the membership, or may have left it unnoticed. `None` while this process has applied the
+    /// log from its first entry, and seen no node leave.
+    left: Option<clock::Instant>,
     /// The operator has declared the local digest correct up to this index, whatever a proposer wrote.
     accepted: Option<u64>,
 }
@@ -63,9 +64,9 @@ impl SharedState {
         let (index, _) = watch::channel(applied_meta.applied.as_ref().map(raft_types::position));
         let applied = AppliedState {
             state,
+            left: applied_meta.applied.map(|_| clock::Instant::now()),
             applied_meta,
             digests: RecentDigests::default(),
-            left: clock::Instant::now(),
             accepted: None,
         };
         Self { applied: RwLock::new(applied), index }
@@ -94,7 +95,7 @@ impl SharedState {
 
     /// Time since a node last left the membership, as far as this node knows.
     pub fn since_a_node_left(&self) -> Duration {
-        self.lock_read().left.elapsed()
+        self.lock_read().left.map_or(Duration::MAX, clock::Instant::elapsed)
     }
 
     /// Follows the last applied position.
@@ -254,7 +255,7 @@ impl StateMachine {
         (self.parts.on_policy)(&state);
         {
             let mut applied = self.shared.lock_write();
-            let left = clock::Instant::now();
+            let left = Some(clock::Instant::now());
             let accepted = applied.accepted;
             *applied = AppliedState { state, applied_meta, digests: RecentDigests::default(), left, accepted };
         }
@@ -300,7 +301,7 @@ impl AppliedState {
             EntryPayload::Membership(membership) => {
                 let stays = |node: &u64| membership.get_node(node).is_some();
                 if !self.applied_meta.membership.nodes().all(|(node, _)| stays(node)) {
-                    self.left = clock::Instant::now();
+                    self.left = Some(clock::Instant::now());
                 }
                 self.applied_meta.membership = StoredMembership::new(Some(entry.log_id), membership.clone());
             }

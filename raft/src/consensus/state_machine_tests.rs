@@ -16,6 +16,7 @@ use openraft::storage::{RaftLogReader as _, RaftStateMachine as _};
 use openraft::{CommittedLeaderId, EntryPayload, Membership};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 use tempfile::TempDir;
 use tokio::sync::watch;
 
@@ -221,4 +222,23 @@ fn entries_of_format_1_are_pinned() {
     let expected = "019292920101079".to_owned() + "2c0929080";
     assert_eq!(hex::encode(codec::encode(&applied_meta)), expected);
     assert_eq!(codec::decode::<AppliedMeta>(&hex::decode(expected).unwrap()).unwrap(), applied_meta);
+}
+
+#[tokio::test]
+async fn only_a_process_that_applied_the_whole_log_knows_that_no_node_has_left() {
+    let mut bench = Bench::initialised().await;
+    let members = |index, ids: &[u64]| {
+        let nodes: BTreeMap<u64, Member> = ids.iter().map(|id| (*id, Member::default())).collect();
+        let membership = Membership::new(vec![nodes.keys().copied().collect()], nodes);
+        Entry { log_id: at(index), payload: EntryPayload::Membership(membership) }
+    };
+
+    bench.machine.apply([members(2, &[1, 2]), members(3, &[1, 2, 3])]).await.unwrap();
+    assert_eq!(bench.shared.since_a_node_left(), Duration::MAX);
+
+    let restarted = SharedState::new(State::default(), bench.shared.read_with_meta(|_, meta| meta.clone()));
+    assert_ne!(restarted.since_a_node_left(), Duration::MAX);
+
+    bench.machine.apply([members(4, &[1, 3])]).await.unwrap();
+    assert_ne!(bench.shared.since_a_node_left(), Duration::MAX);
 }
