@@ -1,10 +1,10 @@
 //! Rolling upgrades: the rules version is raised once every member knows it, and is never lowered.
 
-use crate::clock;
 use crate::cluster::Cluster;
 use crate::peer::wire::Failure;
 use crate::proposals::propose::ProposeError;
 use crate::types::{Leadership, NodeStatus};
+use consigner_base::backoff::Backoff;
 use consigner_base::error::one_line;
 use consigner_rules::primitives::InstanceId;
 use consigner_rules::{Command, Outcome, supported_rules};
@@ -12,8 +12,9 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often a leader of a cluster under older rules asks whether all members know newer ones.
-const ASK_EVERY: Duration = Duration::from_secs(1);
+/// Pauses after which a leader of a cluster under older rules asks again whether all members know newer ones. The
+/// first are short, because the members of a new cluster are admitted within moments.
+const ASK_AGAIN: Backoff = Backoff::new(Duration::from_millis(25), Duration::from_secs(1));
 
 /// Timeout for the command that raises the rules; it is proposed again after a failure.
 const RAISE_DEADLINE: Duration = Duration::from_secs(5);
@@ -34,22 +35,27 @@ pub async fn raise_rules(cluster: Cluster) {
         return;
     }
     drop(applied);
-    let mut tick = clock::ticker(ASK_EVERY);
+
+    let mut pauses = ASK_AGAIN;
     loop {
-        tick.tick().await;
-        if cluster.leadership() != Leadership::This {
-            continue;
+        if cluster.leadership() == Leadership::This {
+            raise_as_leader(&cluster).await;
         }
-        let current = cluster.read(|state| state.rules_version());
-        if current < supported_rules() {
-            let known = known_to_all(&cluster.rules_known().await);
-            if let Some(version) = known.filter(|known| *known > current) {
-                raise(&cluster, version.min(supported_rules())).await;
-            }
+        tokio::time::sleep(pauses.next_pause()).await;
+    }
+}
+
+async fn raise_as_leader(cluster: &Cluster) {
+    let current = cluster.read(|state| state.rules_version());
+    if current < supported_rules() {
+        let known = known_to_all(&cluster.rules_known().await);
+        if let Some(version) = known.filter(|known| *known > current) {
+            raise(cluster, version.min(supported_rules())).await;
         }
-        if cluster.read(|state| state.instance().is_none()) {
-            name_instance(&cluster).await;
-        }
+    }
+
+    if cluster.read(|state| state.instance().is_none()) {
+        name_instance(cluster).await;
     }
 }
 
