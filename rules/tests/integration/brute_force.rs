@@ -22,6 +22,14 @@ struct Position {
     oracle: Oracle,
 }
 
+impl Position {
+    fn after_signing(&self, rule: History, message: &Message) -> Self {
+        let mut oracle = self.oracle.clone();
+        oracle.signed.push(*message);
+        Self { rule, oracle }
+    }
+}
+
 /// Counts of the comparisons, so that a test can assert that it was not vacuous.
 #[derive(Debug, Default)]
 struct Tally {
@@ -88,11 +96,11 @@ fn explore(moves: &Moves, depth: usize) -> Tally {
         for position in &level {
             tally.positions += 1;
             for message in &moves.signable {
-                next.extend(try_signing(position, message, &mut tally));
+                let signed = try_signing(position, message, &mut tally).filter(|_| remaining > 0);
+                next.extend(signed.map(|rule| position.after_signing(rule, message)));
             }
-            next.extend(moves.importable.iter().map(|message| importing(position, message)));
-            if remaining == 0 {
-                next.clear();
+            if remaining > 0 {
+                next.extend(moves.importable.iter().map(|message| importing(position, message)));
             }
         }
         next.retain(|position| seen.insert(fingerprint(position)));
@@ -101,10 +109,10 @@ fn explore(moves: &Moves, depth: usize) -> Tally {
     tally
 }
 
-/// Judges the message, compares with the oracle, and returns the next position if it changed.
-fn try_signing(position: &Position, message: &Message, tally: &mut Tally) -> Option<Position> {
-    let mut after = position.clone();
-    let ruling = Ruling::from(after.rule.judge(&message.duty(), &message.root().unwrap(), None));
+/// Judges the message, compares with the oracle, and returns the history if it changed.
+fn try_signing(position: &Position, message: &Message, tally: &mut Tally) -> Option<History> {
+    let mut after = position.rule;
+    let ruling = Ruling::from(after.judge(&message.duty(), &message.root().unwrap(), None));
     let demand = position.oracle.demand(message);
     let agrees = match (&ruling, demand) {
         (Ruling::Refused(_), Demand::Refuse | Demand::NotFresh | Demand::Either)
@@ -124,16 +132,15 @@ fn try_signing(position: &Position, message: &Message, tally: &mut Tally) -> Opt
     match ruling {
         Ruling::Safe => {
             tally.fresh += 1;
-            after.oracle.signed.push(*message);
             // A repeat of what was just signed must succeed at once.
-            let again = Ruling::from(after.rule.judge(&message.duty(), &message.root().unwrap(), None));
+            let again = Ruling::from(after.judge(&message.duty(), &message.root().unwrap(), None));
             assert_eq!(again, Ruling::Repeat, "{message:?}");
             Some(after)
         }
         Ruling::Repeat | Ruling::Refused(_) | Ruling::Stale { .. } | Ruling::UnknownKey | Ruling::AwaitingFloor => {
             tally.repeats += usize::from(ruling == Ruling::Repeat);
             tally.refused += usize::from(ruling != Ruling::Repeat);
-            assert_eq!(after.rule, position.rule, "only a safe message changes the history");
+            assert_eq!(after, position.rule, "only a safe message changes the history");
             None
         }
     }
