@@ -9,6 +9,7 @@ use crate::admin::{
 use crate::admission::authorize::Requirement;
 use crate::admission::middleware::Deadline;
 use crate::app::ListenerState;
+use crate::eth2::commit_boost::{self, GENERATE_PROXY_KEY, GET_PUBKEYS, REQUEST_SIGNATURE};
 use crate::keymanager::{keystores, remotekeys};
 use crate::wire::path;
 use crate::{eth2, health, key_delete, page};
@@ -52,11 +53,15 @@ pub(crate) fn all() -> Vec<Endpoint> {
 
 pub(crate) fn validator_clients() -> Vec<Endpoint> {
     let list_keys = Requirement::Operation(Operation::ListKeys);
+    let commitments = Requirement::Operation(commit_boost::OPERATION);
     vec![
         endpoint("/api/v1/eth2/sign/{identifier}", Requirement::Signing, SHORT, post(eth2::sign::post)),
         endpoint("/api/v1/eth2/sign", Requirement::Signing, SHORT, post(eth2::batch::post)),
         endpoint("/api/v1/eth2/publicKeys", list_keys, SHORT, get(eth2::list::public_keys)),
         endpoint("/api/v1/eth2/highWatermark", list_keys, SHORT, get(eth2::list::high_watermark)),
+        endpoint(REQUEST_SIGNATURE, Requirement::Signing, SHORT, post(commit_boost::request_signature)),
+        endpoint(GET_PUBKEYS, commitments, SHORT, get(commit_boost::get_pubkeys)),
+        endpoint(GENERATE_PROXY_KEY, commitments, SHORT, post(commit_boost::generate_proxy_key)),
         endpoint(health::UPCHECK, Requirement::Nothing, SHORT, get(health::upcheck)),
         endpoint(health::HEALTHCHECK, Requirement::Nothing, SHORT, get(health::healthcheck)),
         endpoint(health::LEADER, Requirement::Nothing, SHORT, get(health::leader)),
@@ -216,6 +221,6 @@ mod tests {
     fn every_verb_is_asked_for_by_some_endpoint() {
         let asked: BTreeSet<Operation> = all().iter().filter_map(|endpoint| endpoint.needs.operation()).collect();
         let verbs = Operation::all().filter(|operation| !matches!(operation, Operation::Sign(_)));
-        assert_eq!(verbs.collect::<BTreeSet<_>>(), asked);
+        assert_eq!(verbs.chain([commit_boost::OPERATION]).collect::<BTreeSet<_>>(), asked);
     }
 }

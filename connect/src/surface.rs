@@ -9,8 +9,8 @@ use http::header::ORIGIN;
 use http::request::Parts;
 use http::{Method, StatusCode};
 
-/// Every path below this is forwarded; the nodes know which ones exist.
-const SIGNER: &str = "/api/v1/eth2/";
+/// Every path below these is forwarded; the nodes know which ones exist. The second is Commit-Boost's.
+const SIGNER: [&str; 2] = ["/api/v1/eth2/", "/signer/v1/"];
 
 /// The paths of the key manager API.
 const KEY_MANAGER: [&str; 2] = ["/eth/v1/keystores", "/eth/v1/remotekeys"];
@@ -52,7 +52,8 @@ pub(crate) struct AllowedRequest {
 pub(crate) enum Refusal {
     /// The path is not forwarded.
     #[error(
-        "consigner connect passes /api/v1/eth2/*, /upcheck, /healthcheck and /reload only; ask a node for the rest"
+        "consigner connect passes /api/v1/eth2/*, /signer/v1/*, /upcheck, /healthcheck and /reload only; ask a node \
+         for the rest"
     )]
     NoSuchPath,
     /// A key manager path on a listener that only signs.
@@ -134,7 +135,7 @@ fn route(path: &str, served: ServedApis) -> Result<(&'static str, RetryPolicy), 
         _ if !served.signing => Err(Refusal::OnlyKeyManager),
         // `GET` reports the last reload; `POST` would start one.
         "/reload" => Ok((GET_ONLY, RetryPolicy::OneRound)),
-        _ if path.starts_with(SIGNER) => Ok((GET_AND_POST, RetryPolicy::UntilDeadline)),
+        _ if SIGNER.iter().any(|prefix| path.starts_with(prefix)) => Ok((GET_AND_POST, RetryPolicy::UntilDeadline)),
         _ => Err(Refusal::NoSuchPath),
     }
 }
@@ -176,7 +177,10 @@ mod tests {
     #[test]
     fn the_signing_surface_passes_and_nothing_else() {
         let sign = "/api/v1/eth2/sign/0xab";
+        let commit = "/signer/v1/request_signature";
         let cases = [
+            ("POST", commit, Ok(("POST", commit, RetryPolicy::UntilDeadline))),
+            ("GET", "/signer/v1/../../admin/v1/keys", Err(Refusal::NoSuchPath)),
             ("POST", sign, Ok(("POST", sign, RetryPolicy::UntilDeadline))),
             ("POST", "//api//v1/eth2/sign/0xab", Ok(("POST", sign, RetryPolicy::UntilDeadline))),
             ("POST", "/api/v1/eth2/sign/", Ok(("POST", "/api/v1/eth2/sign", RetryPolicy::UntilDeadline))),

@@ -1,20 +1,22 @@
 //! Decides whether a caller may perform an operation, by the policy of a given state.
 //!
-//! Without a policy the configured names decide: `api.admins` may do everything, `api.clients` may sign and list. With
-//! one, only the policy grants; this node's `api.clients` and administrators' CA can only restrict. The policy's
-//! addresses and hosts are part of every decision, so they come from the same state as its roles.
+//! Without a policy the configured names decide: `api.admins` may do everything, `api.clients` may sign and list, and
+//! nobody gets commitments. With one, only the policy grants; this node's `api.clients` and administrators' CA can only
+//! restrict. The policy's addresses and hosts are part of every decision, so they come from the same state as its roles.
 
 use super::caller::Caller;
 use super::listener::ListenerKind;
 use crate::app::{ClientPolicy, ListenerState};
 use consigner_rules::policy::{self, Denial, Operation, Permission, Policy};
-use consigner_rules::{PublicKey, SignRequest, Slot, State};
+use consigner_rules::{PublicKey, SignRequest, SigningType, Slot, State};
 use std::sync::Arc;
 
 const NO_ADMIN: &str = "this client certificate is not an administrator's (api.admins)";
 const NO_CLIENT: &str = "this client certificate may not sign (api.clients)";
 const NO_POLICY: &str = "this node admits clients only by the policy (api.clients), and the cluster has none: run \
     `consigner policy apply`";
+const NO_COMMITMENTS: &str =
+    "the Commit-Boost API is off: grant COMMIT_BOOST to this client with `consigner policy apply`";
 const FOREIGN_CLIENT: &str = "api.clients of this node does not name this client";
 const FOREIGN_CA: &str = "this client certificate was not issued by the administrators' CA";
 
@@ -108,6 +110,7 @@ impl Authorizer<'_> {
         let name = self.common_name();
         let is_admin = name.is_some_and(|name| app.admins.iter().any(|admin| admin == name));
         let role = match operation {
+            Operation::Sign(SigningType::CommitBoost) => return Err(self.refusal(NO_COMMITMENTS)),
             Operation::Sign(_) | Operation::ListKeys if is_admin => "api.admins",
             Operation::Sign(_) | Operation::ListKeys if app.clients == ClientPolicy::ByPolicy => {
                 return Err(self.refusal(NO_POLICY));

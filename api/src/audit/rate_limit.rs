@@ -48,6 +48,8 @@ pub enum AuditRateLimit {
     Signed,
     /// Registrations and deposits that were signed.
     Registered,
+    /// Commitments of Commit-Boost modules that were signed.
+    Committed,
     /// Refusals of and by the keyholder.
     Keyholder,
 }
@@ -66,13 +68,14 @@ impl AuditRateLimit {
             Self::Slashable => "requests that slashing protection refused",
             Self::Signed => "blocks and exits that were signed",
             Self::Registered => "registrations and deposits that were signed",
+            Self::Committed => "commitments that were signed",
             Self::Keyholder => "refusals of and by the keyholder",
         }
     }
 
     const fn rate(self) -> RateLimit {
         match self {
-            Self::Slashable | Self::Signed | Self::Registered => CLIENTS,
+            Self::Slashable | Self::Signed | Self::Registered | Self::Committed => CLIENTS,
             Self::Missed => OUTAGES,
             Self::Connections
             | Self::Hosts

@@ -1,8 +1,8 @@
 //! Metrics, log lines, audit records and span of one sign request. None holds a body, a refused root or a signature.
 //!
-//! The audit records every block, exit, deposit and registration, one in N other signatures, and every request that gets
-//! no signature. A client can cause all of these at will, so records and log lines are rate-limited. Nothing here waits
-//! for a disk.
+//! The audit records every block, exit, deposit, registration and commitment, one in N other signatures, and every
+//! request that gets no signature. A client can cause all of these at will, so records and log lines are rate-limited.
+//! Nothing here waits for a disk.
 
 use super::trace;
 use crate::admission::Client;
@@ -12,7 +12,8 @@ use crate::error::ApiError;
 use crate::metrics;
 use crate::overview::record::{self, Asked};
 use consigner_base::trace::annotate;
-use consigner_rules::{Moment, PublicKey, SignPermit, SignRequest, SigningType};
+use consigner_rules::message::SignedObject;
+use consigner_rules::{Moment, PublicKey, Root, SignPermit, SignRequest, SigningType};
 use std::time::Instant;
 
 /// A parser's error may quote the body, which the audit must not hold.
@@ -27,6 +28,8 @@ pub(super) struct SignAttempt<'a> {
     started: Instant,
     signing_type: Option<SigningType>,
     moment: Option<Moment>,
+    /// The root of a commitment. Nothing else says what the validator is bound to.
+    commitment: Option<Root>,
     /// When it began to wait for the cluster's verdict.
     asked: Option<Instant>,
     /// The log index of the verdict.
@@ -49,6 +52,7 @@ impl<'a> SignAttempt<'a> {
             started,
             signing_type: None,
             moment: None,
+            commitment: None,
             asked: None,
             log_index: None,
             is_answered: false,
@@ -59,6 +63,10 @@ impl<'a> SignAttempt<'a> {
     pub(super) fn parsed(&mut self, request: &SignRequest) {
         self.signing_type = Some(request.signing_type);
         self.moment = request.particulars.moment;
+        if let (SigningType::CommitBoost, SignedObject::Other(root)) = (request.signing_type, request.signable.object) {
+            self.key = Some(request.public_key);
+            self.commitment = Some(root);
+        }
         annotate(|record| trace::parsed(record, request));
     }
 
@@ -127,7 +135,7 @@ impl<'a> SignAttempt<'a> {
         };
 
         let reason = match error {
-            None => "signed".to_owned(),
+            None => self.commitment.map_or_else(|| "signed".to_owned(), |root| format!("signed object root {root}")),
             Some(ApiError::BadRequest(_)) => MALFORMED.to_owned(),
             Some(error) => error.to_string(),
         };
@@ -205,6 +213,8 @@ pub(super) fn not_admitted(shared: &ListenerState, error: &ApiError) {
 const fn limit_if_always_recorded(signing_type: SigningType) -> Option<AuditRateLimit> {
     if matches!(signing_type, SigningType::Block | SigningType::BlockV2 | SigningType::VoluntaryExit) {
         Some(AuditRateLimit::Signed)
+    } else if matches!(signing_type, SigningType::CommitBoost) {
+        Some(AuditRateLimit::Committed)
     } else if !signing_type.is_duty() {
         Some(AuditRateLimit::Registered)
     } else {

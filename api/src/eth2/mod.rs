@@ -2,6 +2,7 @@
 
 mod attempt;
 pub(crate) mod batch;
+pub(crate) mod commit_boost;
 mod identifier;
 pub(crate) mod list;
 pub(crate) mod sign;

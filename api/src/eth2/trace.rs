@@ -1,5 +1,6 @@
 //! The span of a sign request, from its head to its answer. HTTP attributes have OpenTelemetry's names.
 
+use super::commit_boost::REQUEST_SIGNATURE;
 use crate::error::ApiError;
 use axum::extract::Request;
 use axum::response::Response;
@@ -11,6 +12,10 @@ use http::{HeaderMap, Method};
 
 /// The name of a sign request's span; `None` for other paths. For the steps that run before a route is chosen.
 pub(crate) fn sign_route(path: &str) -> Option<&'static str> {
+    if path == REQUEST_SIGNATURE {
+        return Some("POST /signer/v1/request_signature");
+    }
+
     let mut below = path.split('/').filter(|segment| !segment.is_empty()).skip_while(|segment| *segment != "eth2");
     match (below.nth(1), below.next()) {
         (Some("sign"), Some(_)) => Some("POST /api/v1/eth2/sign/{identifier}"),

@@ -17,7 +17,7 @@ use std::sync::{Arc, Mutex};
 
 /// A sink whose disk can be made to fail.
 #[derive(Default)]
-struct Sink {
+pub struct Sink {
     lines: Mutex<Vec<AuditEntry>>,
     is_full: AtomicBool,
     is_hanging: AtomicBool,
@@ -44,7 +44,7 @@ impl AuditSink for Sink {
 }
 
 impl Sink {
-    fn take(&self) -> Vec<AuditEntry> {
+    pub fn take(&self) -> Vec<AuditEntry> {
         std::mem::take(&mut self.lines.lock().unwrap())
     }
 
@@ -67,7 +67,7 @@ impl Reloader for Reload {
 }
 
 /// A node with one key that audits to a sink, sampling one duty in `one_in`.
-async fn node(one_in: u64) -> (Node, Router, Arc<Sink>) {
+pub async fn node(one_in: u64) -> (Node, Router, Arc<Sink>) {
     let (network, root) = mainnet();
     let node = Node::with_keys(network, root, &[interop_secret(0)]).await;
     let sink = Arc::new(Sink::default());

@@ -8,6 +8,7 @@ mod admin_api;
 mod audit_trail;
 mod batch;
 mod clients;
+mod commit_boost;
 mod deletion;
 mod floor;
 mod followers;

@@ -2,11 +2,16 @@
 //! version that each command needs.
 
 use super::Command;
+use crate::message::SigningType;
+use crate::policy::{Grant, Operation, Policy};
 use crate::primitives::Root;
 use serde::{Deserialize, Serialize};
 
 /// The first rules version that has a timeline, and keeps floors apart from histories.
 pub const RULES_WITH_TIMELINE: u32 = 5;
+
+/// The first rules version whose nodes can decode a policy that grants [`SigningType::CommitBoost`].
+const RULES_WITH_COMMIT_BOOST: u32 = 5;
 
 /// Maximum number of anchored audit logs. Each node has one, and starts a new one when it loses its disk.
 pub const AUDIT_ANCHORS_MAX: usize = 1_024;
@@ -60,8 +65,9 @@ pub struct ArchiveCursor {
 impl Command {
     /// The minimum rules version for this command. Under an older one, every node rejects it.
     #[must_use]
-    pub const fn rules_needed(&self) -> u32 {
+    pub fn rules_needed(&self) -> u32 {
         match self {
+            Self::SetPolicy { policy, .. } if grants_commitments(policy) => RULES_WITH_COMMIT_BOOST,
             Self::Initialise(_)
             | Self::Sign(_)
             | Self::AddDataKey(_)
@@ -92,4 +98,9 @@ impl Command {
             | Self::ImportKeyWithFloor { .. } => RULES_WITH_TIMELINE,
         }
     }
+}
+
+fn grants_commitments(policy: &Policy) -> bool {
+    let grant = Grant::One(Operation::Sign(SigningType::CommitBoost));
+    policy.roles.values().any(|role| role.operations.contains(&grant))
 }

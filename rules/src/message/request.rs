@@ -10,7 +10,7 @@ use super::json::Json;
 use super::particulars::Particulars;
 use super::reader::Message;
 use super::signable::Signable;
-use super::types::{SignPath, SigningType, UnslashableType};
+use super::types::{SignPath, SigningType, UnslashableType, commit_boost};
 use crate::network::Network;
 use crate::primitives::{PublicKey, Root};
 
@@ -54,8 +54,23 @@ impl SignRequest {
         Self::read(public_key, &Cursor::top(&Json::read(body)?)?, network)
     }
 
+    /// Parses a body of Commit-Boost's `request_signature`, which names the key itself.
+    pub fn parse_commitment(body: &[u8], network: &Network) -> Result<Self, ParseError> {
+        let json = Json::read(body)?;
+        let body = Cursor::top(&json)?;
+        Self::read_as(SigningType::CommitBoost, commit_boost::consensus_key(&body)?, &body, network)
+    }
+
     pub(super) fn read(public_key: PublicKey, body: &Cursor<'_, '_>, network: &Network) -> Result<Self, ParseError> {
-        let signing_type = signing_type(&body.field("type")?)?;
+        Self::read_as(signing_type(&body.field("type")?)?, public_key, body, network)
+    }
+
+    fn read_as(
+        signing_type: SigningType,
+        public_key: PublicKey,
+        body: &Cursor<'_, '_>,
+        network: &Network,
+    ) -> Result<Self, ParseError> {
         let (message, path) =
             signing_type.read(body, network).map_err(|error| unknown_fork(body, network).unwrap_or(error))?;
         let signing_root = message.signable.signing_root();

@@ -114,9 +114,14 @@ fn a_client_has_its_roles_and_nothing_else() {
 }
 
 #[test]
-fn duties_are_all_signing_types_but_three() {
+fn duties_are_all_signing_types_but_four() {
     for signing_type in SigningType::ALL {
-        let special = [SigningType::VoluntaryExit, SigningType::Deposit, SigningType::ValidatorRegistration];
+        let special = [
+            SigningType::VoluntaryExit,
+            SigningType::Deposit,
+            SigningType::ValidatorRegistration,
+            SigningType::CommitBoost,
+        ];
         assert_eq!(Grant::Duties.includes(sign(*signing_type)), !special.contains(signing_type), "{signing_type}");
     }
     for operation in Operation::all().filter(|operation| !matches!(operation, Operation::Sign(_))) {

@@ -120,8 +120,8 @@ impl fmt::Display for Operation {
 /// One item of a role's `operations`: an operation, or a name for several.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Grant {
-    /// `duties`: the routine messages of a validator client. Excludes exits, deposits and registrations, which must be
-    /// granted by name.
+    /// `duties`: the routine messages of a validator client. Excludes exits, deposits, registrations and commitments,
+    /// which must be granted by name.
     Duties,
     /// `keymanager.*`
     AnyKeyManager,

@@ -66,6 +66,20 @@ fn rules_are_not_raised_before_there_is_a_cluster() {
 }
 
 #[test]
+fn a_policy_that_older_nodes_cannot_decode_waits_for_newer_rules() {
+    let needed = |operation: &str| {
+        let text = format!(
+            "version: 1\nroles: {{signer: {{keys: all, operations: [{operation}]}}}}\n\
+             clients: [{{name: one, certificate: {{common-name: one}}, roles: [signer]}}]"
+        );
+        let policy = Box::new(crate::policy::Policy::parse(&text).unwrap());
+        Command::SetPolicy { policy, replaces: 0 }.rules_needed()
+    };
+
+    assert_eq!((needed("duties"), needed("DEPOSIT"), needed("COMMIT_BOOST")), (1, 1, 5));
+}
+
+#[test]
 fn a_command_of_newer_rules_changes_nothing_under_older_ones() {
     let mut state = ready();
     let before = state.digest();

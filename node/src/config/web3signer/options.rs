@@ -83,7 +83,8 @@ const NO_DATABASE: &str = "not needed: the cluster keeps the slashing protection
 const PRUNING: &str =
     "not needed: the cluster keeps only the newest block and vote of each validator; archive.* has the rest";
 const FORK: &str = "a fork cannot be moved by a flag: write its epoch into a network file and name that in network";
-const COMMIT_BOOST: &str = "there is no Commit-Boost API here: run Commit-Boost's own signer for it";
+const COMMIT_BOOST: &str = "it has no effect: grant COMMIT_BOOST in the policy to serve the Commit-Boost API";
+const PROXY_KEYS: &str = "Commit-Boost's proxy keys are not supported: modules must sign with the consensus key";
 const TAGS: &str = "name the tags as pairs: --aws-secrets-tag NAME=VALUE (keys.source.aws-secrets.tags)";
 const ENCLAVE: &str = "there is no enclave signer here: keys are sealed by keys.sealer, which can be AWS KMS";
 
@@ -186,9 +187,9 @@ pub(super) const ETH2: &[Opt] = &[
     same("gcp-secrets-enabled", Switch, "keys.source.gcp-secrets.enabled"),
     same("gcp-project-id", One, "keys.source.gcp-secrets.project-id"),
     same("gcp-secrets-filter", One, "keys.source.gcp-secrets.filter"),
-    opt("commit-boost-api-enabled", Switch, Refused(COMMIT_BOOST)),
-    opt("proxy-keystores-path", One, Ignored(COMMIT_BOOST)),
-    opt("proxy-keystores-password-file", One, Ignored(COMMIT_BOOST)),
+    opt("commit-boost-api-enabled", Switch, Ignored(COMMIT_BOOST)),
+    opt("proxy-keystores-path", One, Ignored(PROXY_KEYS)),
+    opt("proxy-keystores-password-file", One, Ignored(PROXY_KEYS)),
     opt(
         "Xsigning-ext-enabled",
         Switch,

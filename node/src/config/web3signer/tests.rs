@@ -143,7 +143,7 @@ fn every_problem_is_told_at_once_and_no_password_is() {
          --slashing-protection-db-password=two {PASSWORD} --network a --network b \
          --aws-endpoint-override=https://me:{PASSWORD}@host"
     );
-    let said = site.refusal(&line, &[("WEB3SIGNER_ETH2_COMMIT_BOOST_API_ENABLED", "true")]);
+    let said = site.refusal(&line, &[("WEB3SIGNER_ETH2_XSIGNING_EXT_ENABLED", "true")]);
     for part in [
         "flag --tls-allow-any-client: not done here: whoever reaches the port could sign",
         "flag --http-listen-port: api.listen: \"127.0.0.1:x\" does not fit",
@@ -154,7 +154,7 @@ fn every_problem_is_told_at_once_and_no_password_is() {
         "a word after --slashing-protection-db-password belongs to no option",
         "flag --network: is given twice",
         "flag --aws-endpoint-override: this URL is not taken",
-        "WEB3SIGNER_ETH2_COMMIT_BOOST_API_ENABLED: there is no Commit-Boost API",
+        "WEB3SIGNER_ETH2_XSIGNING_EXT_ENABLED: /api/v1/eth2/ext/sign is not served",
         "theirs.yaml:1: network: no key of Web3Signer's file; did you mean \"eth2.network\"?",
         "theirs.yaml:2: logging: takes one plain value",
         "theirs.yaml:3: eth2.slashing-protection-db-pasword: no key",

@@ -5,6 +5,7 @@ mod aggregation_slot;
 mod attestation;
 mod block;
 mod builder_request_auth;
+pub(super) mod commit_boost;
 mod deposit;
 mod execution_payload_bid;
 mod execution_payload_envelope;
@@ -112,6 +113,7 @@ signing_types! {
         ProposerPreferences = "PROPOSER_PREFERENCES" => proposer_preferences::read, DUTY.with_fee_recipient();
         BuilderRequestAuth = "BUILDER_REQUEST_AUTH" | "REQUEST_AUTH" => builder_request_auth::read, DUTY;
         InclusionList = "INCLUSION_LIST" => inclusion_list::read, DUTY;
+        CommitBoost = "COMMIT_BOOST" => commit_boost::read, NOT_A_DUTY;
     }
 }
 

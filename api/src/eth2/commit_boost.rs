@@ -1,0 +1,81 @@
+//! The signer API of Commit-Boost up to version 0.9, for the validators' own keys.
+
+use super::attempt::{SignAttempt, not_admitted};
+use super::steps;
+use crate::admission::Client;
+use crate::app::ListenerState;
+use crate::error::ApiError;
+use crate::json::Json;
+use crate::offload::compute;
+use axum::extract::{Request, State};
+use axum::response::{IntoResponse as _, Response};
+use consigner_raft::Routing;
+use consigner_rules::policy::Operation;
+use consigner_rules::{PublicKey, SignRequest, Signature, SigningType};
+use serde::Serialize;
+use std::slice;
+use std::sync::Arc;
+
+pub(crate) const GET_PUBKEYS: &str = "/signer/v1/get_pubkeys";
+pub(crate) const REQUEST_SIGNATURE: &str = "/signer/v1/request_signature";
+pub(crate) const GENERATE_PROXY_KEY: &str = "/signer/v1/generate_proxy_key";
+
+/// What the policy must grant for any of these routes.
+pub(crate) const OPERATION: Operation = Operation::Sign(SigningType::CommitBoost);
+
+#[derive(Serialize)]
+struct KeyList {
+    keys: Vec<KeyWithProxies>,
+}
+
+/// Modules require the lists of proxy keys, which are always empty here.
+#[derive(Serialize)]
+struct KeyWithProxies {
+    consensus: PublicKey,
+    proxy_bls: [(); 0],
+    proxy_ecdsa: [(); 0],
+}
+
+/// The keys with which the caller may sign commitments.
+pub(crate) async fn get_pubkeys(client: Client) -> Result<Response, ApiError> {
+    let app = &client.shared.app;
+    app.barrier().await?;
+    let (keys, policy) = app.cluster.read(|state| {
+        client.authorizer().may(state, OPERATION, None).map_err(ApiError::Forbidden)?;
+        let keys: Vec<PublicKey> = state.keys().map(|sealed| sealed.public_key).collect();
+        Ok::<_, ApiError>((keys, state.policy().cloned()))
+    })?;
+
+    compute(move || {
+        let granted = policy.map_or_else(Vec::new, |policy| client.authorizer().reached(&policy, OPERATION, keys));
+        let keys = granted.into_iter().map(|consensus| KeyWithProxies { consensus, proxy_bls: [], proxy_ecdsa: [] });
+        Json(KeyList { keys: keys.collect() }).into_response()
+    })
+    .await
+}
+
+/// Answers with the signature as a JSON string.
+pub(crate) async fn request_signature(
+    State(shared): State<Arc<ListenerState>>,
+    client: Result<Client, ApiError>,
+    request: Request,
+) -> Result<Json<Signature>, ApiError> {
+    let client = client.inspect_err(|error| not_admitted(&shared, error))?;
+
+    let mut attempt = SignAttempt::begin(&client, None);
+    let signature = async {
+        let request = steps::read(&client, request, SignRequest::parse_commitment).await?;
+        attempt.parsed(&request);
+        let mut signed = steps::sign(&[request], &client, Routing::Forward, slice::from_mut(&mut attempt)).await;
+        signed.pop().unwrap_or(Err(ApiError::Internal))
+    }
+    .await;
+
+    attempt.answered(signature.as_ref().err());
+    signature.map(Json)
+}
+
+/// A proxy key would sign for a validator outside of this cluster's policy and audit log.
+pub(crate) async fn generate_proxy_key(_: Client) -> ApiError {
+    ApiError::BadRequest("proxy keys are not supported; use a module that signs with the consensus key".to_owned())
+}
