@@ -50,6 +50,14 @@ pub fn bao() -> PathBuf {
     std::env::var_os(BAO).map_or_else(|| program("bao"), PathBuf::from)
 }
 
+/// Requires a package that `.ci/components` has installed. Returns the directory from which Node.js finds it.
+#[track_caller]
+pub fn npm_package(name: &str) -> PathBuf {
+    let directory = workspace().join("target/components/npm");
+    let is_installed = directory.join("node_modules").join(name).is_dir();
+    require(name, is_installed.then_some(directory), ".ci/components installs it with npm")
+}
+
 /// Requires a file or folder of the test vectors, which are not part of the repository.
 #[track_caller]
 pub fn vectors(relative: &str) -> PathBuf {

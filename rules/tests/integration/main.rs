@@ -10,6 +10,7 @@ mod eip3076;
 mod format_1;
 mod importers;
 mod interchange_malformed;
+mod lodestar_types;
 mod message_fuzz;
 mod message_requests;
 mod network_files;
