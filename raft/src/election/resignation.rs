@@ -21,6 +21,9 @@ const LISTEN_EVERY: Duration = Duration::from_millis(200);
 /// A leader's links flap if it is cut off twice within this time.
 const FLAP_WINDOW: Duration = Duration::from_secs(5);
 
+/// How long a leader with flapping links waits for a successor, in leases. The others need at most one to miss it.
+const SUCCESSION_LEASES: u32 = 2;
+
 /// The starts of the last two periods in which this leader was cut off.
 #[derive(Debug, Default)]
 struct Outages {
@@ -61,22 +64,29 @@ pub async fn resign_if_unfit(cluster: Cluster) {
             tracing::error!(
                 "the other members cannot call this leader: check its clock, and its log for refused peers"
             );
-            cluster.resign_while(|| cluster.is_unreachable_leader(led_since.elapsed())).await;
+            cluster.resign_while(MOVE, || cluster.is_unreachable_leader(led_since.elapsed())).await;
             led_since = Instant::now();
-        } else if outages.are_frequent(Instant::now()) && cluster.others_have_a_quorum().await {
+        } else if outages.are_frequent(Instant::now())
+            && cluster.others_have_a_quorum().await
+            && cluster.leads_in_raft()
+        {
             // Each short return would otherwise restart the followers' timeouts, and some would rarely get through.
-            tracing::warn!("this leader's links to the other members keep failing, so it resigns: check its network");
-            cluster.resign_while(|| cluster.leads_in_raft()).await;
+            tracing::warn!("this leader's links to the other members keep failing, so it resigns: check the network");
+            let time_limit = cluster.liveness.lease.length() * SUCCESSION_LEASES;
+            cluster.resign_while(time_limit, || cluster.leads_in_raft()).await;
             led_since = Instant::now();
         }
     }
 }
 
-/// Whether a voter other than `me` has sound links to a quorum that does not need `me`. `links` holds the peers to
-/// which each node has such a link.
+/// Whether a voter other than `me` has sound links to a quorum that does not need `me`.
+///
+/// `links` has an entry for each voter that has just answered and can vote: the peers to which it has such a link. A
+/// peer without an entry does not count, because a link is called sound for seconds after the peer has died.
 fn has_quorum_without(me: u64, voters: &[BTreeSet<u64>], links: &BTreeMap<u64, BTreeSet<u64>>) -> bool {
     links.iter().filter(|(node, _)| **node != me).any(|(node, peers)| {
-        let reached = peers.iter().copied().chain([*node]).filter(|peer| *peer != me).collect();
+        let reached =
+            peers.iter().copied().chain([*node]).filter(|peer| *peer != me && links.contains_key(peer)).collect();
         is_quorum(voters, &reached)
     })
 }
@@ -122,22 +132,23 @@ impl Cluster {
         let membership = self.consensus.membership();
         let voters: BTreeSet<u64> = membership.voter_ids().collect();
 
-        let statuses = self.cluster_status().await.into_iter().filter(|(node, _)| voters.contains(node));
-        let links = statuses
-            .filter_map(|(node, status)| Some((node, status.ok()?.description.round_trips_us.into_keys().collect())))
+        let answers = self.cluster_status().await.into_values().flatten();
+        let links = answers
+            .filter(|status| voters.contains(&status.id) && status.agrees_to_nothing.is_none())
+            .map(|status| (status.id, status.description.round_trips_us.into_keys().collect()))
             .collect();
         has_quorum_without(self.node_id(), membership.get_joint_config(), &links)
     }
 
-    async fn resign_while(&self, is_unfit: impl Fn() -> bool) {
+    async fn resign_while(&self, time_limit: Duration, is_unfit: impl Fn() -> bool) {
         let resigned = Instant::now();
         self.liveness.elections.resign(true);
-        while is_unfit() && resigned.elapsed() < MOVE {
+        while is_unfit() && resigned.elapsed() < time_limit {
             tokio::time::sleep(LISTEN_EVERY).await;
         }
         self.liveness.elections.resign(false);
 
-        if resigned.elapsed() >= MOVE {
+        if resigned.elapsed() >= time_limit {
             // If nobody took over, this node is better than none for a while.
             tokio::time::sleep(MOVE).await;
         }
@@ -168,13 +179,13 @@ mod tests {
     #[test]
     fn a_leader_gives_way_only_to_a_quorum_that_does_not_need_it() {
         let voters = [BTreeSet::from([1, 2, 3])];
-        let with_links = |node: u64, peers: &[u64]| {
-            has_quorum_without(1, &voters, &BTreeMap::from([(node, peers.iter().copied().collect())]))
+        let has_quorum = |links: &[(u64, &[u64])]| {
+            let links = links.iter().map(|(node, peers)| (*node, peers.iter().copied().collect())).collect();
+            has_quorum_without(1, &voters, &links)
         };
 
-        assert!(with_links(2, &[3]));
-        assert!(!with_links(2, &[1]), "node 3 is down, or its link is lossy");
-        assert!(!with_links(2, &[1, 4]), "node 4 is a learner");
-        assert!(!with_links(1, &[2, 3]));
+        assert!(has_quorum(&[(2, &[3]), (3, &[])]));
+        assert!(!has_quorum(&[(2, &[1, 3])]), "node 3 has just stopped answering");
+        assert!(!has_quorum(&[(1, &[2, 3]), (2, &[1]), (3, &[1])]), "the link between the others is lossy");
     }
 }
