@@ -34,6 +34,10 @@ pub(crate) fn commit_failed(advice: &str, error: ProposeError) -> ApiError {
     if let ProposeError::Rejected(rejection) = error {
         return rejection.into();
     }
+    // Nothing was proposed, so the advice for an unknown outcome does not apply.
+    if matches!(error, ProposeError::NeedsRules { .. }) {
+        return error.into();
+    }
     ApiError::Unavailable(format!("{advice}: {}", consigner_base::error::one_line(&error)))
 }
 
