@@ -9,7 +9,7 @@ use crate::admin::{
 use crate::admission::authorize::Requirement;
 use crate::admission::middleware::Deadline;
 use crate::app::ListenerState;
-use crate::eth2::commit_boost::{self, GENERATE_PROXY_KEY, GET_PUBKEYS, REQUEST_SIGNATURE};
+use crate::eth2::commit_boost;
 use crate::keymanager::{keystores, remotekeys};
 use crate::wire::path;
 use crate::{eth2, health, key_delete, page};
@@ -59,9 +59,9 @@ pub(crate) fn validator_clients() -> Vec<Endpoint> {
         endpoint("/api/v1/eth2/sign", Requirement::Signing, SHORT, post(eth2::batch::post)),
         endpoint("/api/v1/eth2/publicKeys", list_keys, SHORT, get(eth2::list::public_keys)),
         endpoint("/api/v1/eth2/highWatermark", list_keys, SHORT, get(eth2::list::high_watermark)),
-        endpoint(REQUEST_SIGNATURE, Requirement::Signing, SHORT, post(commit_boost::request_signature)),
-        endpoint(GET_PUBKEYS, commitments, SHORT, get(commit_boost::get_pubkeys)),
-        endpoint(GENERATE_PROXY_KEY, commitments, SHORT, post(commit_boost::generate_proxy_key)),
+        endpoint("/signer/v1/request_signature", Requirement::Signing, SHORT, post(commit_boost::request_signature)),
+        endpoint("/signer/v1/get_pubkeys", commitments, SHORT, get(commit_boost::get_pubkeys)),
+        endpoint("/signer/v1/generate_proxy_key", commitments, SHORT, post(commit_boost::generate_proxy_key)),
         endpoint(health::UPCHECK, Requirement::Nothing, SHORT, get(health::upcheck)),
         endpoint(health::HEALTHCHECK, Requirement::Nothing, SHORT, get(health::healthcheck)),
         endpoint(health::LEADER, Requirement::Nothing, SHORT, get(health::leader)),

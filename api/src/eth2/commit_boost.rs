@@ -16,10 +16,6 @@ use serde::Serialize;
 use std::slice;
 use std::sync::Arc;
 
-pub(crate) const GET_PUBKEYS: &str = "/signer/v1/get_pubkeys";
-pub(crate) const REQUEST_SIGNATURE: &str = "/signer/v1/request_signature";
-pub(crate) const GENERATE_PROXY_KEY: &str = "/signer/v1/generate_proxy_key";
-
 /// What the policy must grant for any of these routes.
 pub(crate) const OPERATION: Operation = Operation::Sign(SigningType::CommitBoost);
 

@@ -1,6 +1,5 @@
 //! The span of a sign request, from its head to its answer. HTTP attributes have OpenTelemetry's names.
 
-use super::commit_boost::REQUEST_SIGNATURE;
 use crate::error::ApiError;
 use axum::extract::Request;
 use axum::response::Response;
@@ -12,7 +11,7 @@ use http::{HeaderMap, Method};
 
 /// The name of a sign request's span; `None` for other paths. For the steps that run before a route is chosen.
 pub(crate) fn sign_route(path: &str) -> Option<&'static str> {
-    if path == REQUEST_SIGNATURE {
+    if path == "/signer/v1/request_signature" {
         return Some("POST /signer/v1/request_signature");
     }
 
