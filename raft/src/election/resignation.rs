@@ -15,7 +15,7 @@ use tokio::time::Instant;
 /// refusing them, for example because its clock or trust settings are wrong.
 const DEAF: Duration = Duration::from_millis(1_200);
 
-/// How often a leader checks its links. Silence raises no event, so it must be polled.
+/// How often a leader checks its links.
 const LISTEN_EVERY: Duration = Duration::from_millis(200);
 
 /// A leader's links flap if it is cut off twice within this time.
@@ -50,6 +50,7 @@ pub async fn resign_if_unfit(cluster: Cluster) {
     let mut led_since = Instant::now();
     let mut outages = Outages::default();
     loop {
+        // Silence raises no event, so it must be polled.
         tokio::time::sleep(LISTEN_EVERY).await;
         if !cluster.expects_calls() {
             led_since = Instant::now();
@@ -144,6 +145,7 @@ impl Cluster {
         let resigned = Instant::now();
         self.liveness.elections.resign(true);
         while is_unfit() && resigned.elapsed() < time_limit {
+            // Gives the others time to miss this leader and elect another.
             tokio::time::sleep(LISTEN_EVERY).await;
         }
         self.liveness.elections.resign(false);

@@ -78,6 +78,7 @@ impl Cluster {
                 }
             };
             tokio::select! {
+                // The driver's timeouts expire without an event.
                 () = tokio::time::sleep(self.until_next_look()) => {}
                 () = link_closed => {}
                 () = self.liveness.elections.news.notified() => {}

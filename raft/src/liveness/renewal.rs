@@ -86,6 +86,7 @@ async fn renew_lease(cluster: &Cluster) {
                 }
             };
             let by_votes = async {
+                // Give the appends a head start: if they renew the lease in time, no vote need be read.
                 let age = cluster.liveness.lease.silence();
                 if cluster.liveness.lease.is_alive() {
                     tokio::time::sleep((lease * VOTES_FROM_TENTHS / 10).saturating_sub(age)).await;

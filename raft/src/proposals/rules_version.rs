@@ -41,6 +41,8 @@ pub async fn raise_rules(cluster: Cluster) {
         if cluster.leadership() == Leadership::This {
             raise_as_leader(&cluster).await;
         }
+
+        // A member's upgrade raises no event here, so the leader must ask again.
         tokio::time::sleep(pauses.next_pause()).await;
     }
 }
