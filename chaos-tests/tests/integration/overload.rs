@@ -1,7 +1,6 @@
 //! Invariant L3 on real nodes.
 
 use crate::common::harness::{Harness, first_epoch};
-use crate::common::world::LONG_LEASE;
 use consigner_chaos::fleet::NodeConfig;
 use consigner_chaos::oracle::Content;
 use futures::{StreamExt as _, stream};
@@ -11,13 +10,17 @@ use std::time::Duration;
 const MEMBERS: [u64; 3] = [1, 2, 3];
 const SERVED_AT_ONCE: usize = 16;
 
+/// The flood retries without a pause, so the leader's threads are busy with refusals, and each step of an agreement waits
+/// for a round of them. In an unoptimized build a block then takes one to three seconds, more than the default wait.
+const LONG_TIMEOUTS: &str = "raft: {lease: 3s, leader-wait: 8s}\n";
+
 /// The flood must outlast two leases, or no follower would have had the time to give up on its leader.
 const FLOOD: Duration = Duration::from_secs(7);
 
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "slow; runs alone"]
 async fn a_leader_stays_and_signs_blocks_under_ten_times_the_requests_that_it_serves() {
-    let mut harness = Harness::idle(3, &MEMBERS, LONG_LEASE).await;
+    let mut harness = Harness::idle(3, &MEMBERS, LONG_TIMEOUTS).await;
     let configs = MEMBERS.map(|id| NodeConfig { sign_requests_max: Some(SERVED_AT_ONCE), ..harness.node_config(id) });
     harness.form(&configs).await;
 
