@@ -19,6 +19,7 @@ pub mod fleet;
 pub mod host_load;
 pub mod invariants;
 pub mod keymanager;
+pub mod namespaces;
 pub mod oracle;
 pub mod partition;
 pub mod perimeter;

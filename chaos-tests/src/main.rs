@@ -12,7 +12,7 @@ use consigner_chaos::failover::{self, FailoverOptions, FailoverReport};
 use consigner_chaos::partition::{self, Episode, Kind};
 use consigner_chaos::report::Report;
 use consigner_chaos::scenario::{self, Options, Scenario};
-use consigner_chaos::{binary, cluster::turn::Turn};
+use consigner_chaos::{binary, cluster::turn::Turn, namespaces};
 use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -249,12 +249,17 @@ async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn st
     let options = partition::Options { seed, nodes, minutes, faults, binary };
     options.check()?;
     let Some(dir) = inside else {
-        let code = partition::enter(&options).await?;
-        return Ok(ExitCode::from(code.and_then(|code| u8::try_from(code).ok()).unwrap_or(COULD_NOT).min(COULD_NOT)));
+        partition::check_host(&options).await?;
+        return Ok(repeat_in_namespaces().await?);
     };
     eprintln!("again: {}", options.command());
     let page = html.unwrap_or_else(|| format!("chaos-{seed}.html").into());
     with_page(Some(page), json, async { Ok(partition::run(&options, &dir).await?) }).await
+}
+
+async fn repeat_in_namespaces() -> std::io::Result<ExitCode> {
+    let code = namespaces::enter().await?.and_then(|code| u8::try_from(code).ok());
+    Ok(ExitCode::from(code.unwrap_or(COULD_NOT).min(COULD_NOT)))
 }
 
 fn seed_or_random(seed: Option<u64>) -> Result<u64, getrandom::Error> {

@@ -2,10 +2,11 @@
 
 use super::machine::{Machine, Switch};
 use super::quorum::MARGIN;
-use super::sandbox::run;
 use super::site::Site;
-use super::{Error, Kind, network};
+use super::{Error, Kind};
 use crate::fleet::{self, FleetError};
+use crate::namespaces::network;
+use crate::namespaces::process::run;
 use rustix::process::Signal;
 use std::time::Duration;
 

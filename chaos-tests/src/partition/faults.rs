@@ -1,10 +1,10 @@
 //! Faults of links, processes and members. Each leaves its damage behind for the next one of the episode.
 
 use super::machine::{CONNECTIONS_MAX, Machine, Switch};
-use super::network::Link;
 use super::site::Site;
 use super::{Error, Kind, clients};
 use crate::fleet::{self, FleetError};
+use crate::namespaces::network::Link;
 use consigner_net::HttpsClient;
 use consigner_net::tls::{ALPN_API, client_config};
 use rustix::process::Signal;

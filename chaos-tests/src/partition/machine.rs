@@ -1,16 +1,15 @@
 //! One machine of a run: a network namespace, a small disk, a clock, and the node that runs on it.
 
-use super::network::{self, PEER_PORTS};
-use super::sandbox::run;
 use crate::cluster::process;
 use crate::fleet::disk;
+use crate::namespaces::network::{self, PEER_PORTS};
+use crate::namespaces::process::{run, spawn};
 use rustix::fs::{FallocateFlags, fallocate, statvfs};
 use rustix::process::Signal;
 use std::fs::{self, File};
 use std::io;
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
-use std::process::Stdio;
 use std::time::Duration;
 use tokio::process::{Child, Command};
 
@@ -277,10 +276,4 @@ raft: {{snapshot-every: 200}}
         command.arg(self.dir.join("saved"));
         command
     }
-}
-
-/// Starts a program whose output is appended to a log.
-pub(super) fn spawn(command: &mut Command, log: &Path) -> io::Result<Child> {
-    let log = File::options().create(true).append(true).open(log)?;
-    command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).kill_on_drop(true).spawn()
 }

@@ -8,20 +8,20 @@ mod clients;
 mod disasters;
 mod faults;
 mod gaps;
+mod host;
 mod machine;
-mod network;
 mod operator;
 mod plan;
 mod quorum;
-mod sandbox;
 mod site;
 
+pub use host::check_host;
 pub use plan::{Episode, Kind};
-pub use sandbox::enter;
 
 use crate::fleet::FleetError;
 use crate::host_load::HostLoad;
 use crate::invariants::{Violation, judge, l1, s8};
+use crate::namespaces;
 use crate::oracle::{Evidence, Fault, Step, Watch};
 use crate::report::{Report, RunFacts};
 use crate::rng::Rng;
@@ -110,11 +110,9 @@ impl Options {
     }
 }
 
-/// Plays a run inside the namespaces that [`enter`] made.
+/// Plays a run inside the namespaces that [`namespaces::enter`] made.
 pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
-    if std::process::id() != 1 {
-        return Err(Error::Refused("--inside is set by this program itself; leave it out".to_owned()));
-    }
+    namespaces::check_inside().map_err(Error::Refused)?;
     // Each request to a frozen node keeps a connection.
     let files = getrlimit(Resource::Nofile);
     setrlimit(Resource::Nofile, Rlimit { current: files.maximum, ..files }).map_err(std::io::Error::from)?;
@@ -169,7 +167,7 @@ async fn play(
     skipped: &mut Vec<String>,
 ) -> Result<(), Error> {
     let end = site.now() + Duration::from_secs(60 * options.minutes);
-    let has_criu = sandbox::has_criu().await;
+    let has_criu = host::has_criu().await;
     let (clock, is_drawn) = (*site.recorder.history().clock(), options.faults.is_empty());
     let drawn = plan::draw(options.seed, options.nodes).take_while(|_| is_drawn && clock.now() < end);
     let mut seeds = Rng::new(!options.seed);
@@ -183,7 +181,7 @@ async fn play(
                 // However the faults before went, this one draws the same numbers.
                 site.rng = Rng::new(seeds.next());
                 let can_play = kind != Kind::Revert || has_criu;
-                match if can_play { site.play(kind).await } else { Err(Error::NoRoom(sandbox::NO_CRIU)) } {
+                match if can_play { site.play(kind).await } else { Err(Error::NoRoom(host::NO_CRIU)) } {
                     Err(Error::NoRoom(why)) if is_drawn => skipped.push(format!("{kind} at {:.0?}: {why}", site.now())),
                     Err(Error::NoRoom(why)) => return Err(Error::Refused(format!("{kind} after {played}: {why}"))),
                     outcome => {

@@ -1,11 +1,12 @@
 //! An operator who follows the manual: forms the cluster, changes its members, and repairs it after each episode.
 
 use super::Error;
-use super::machine::{Machine, spawn};
+use super::machine::Machine;
 use super::quorum::{MARGIN, Nodes};
 use super::site::{SIDECAR, STUCK, Site};
 use crate::cli::Cli;
 use crate::fleet;
+use crate::namespaces::process::spawn;
 use consigner_testkit::process::async_command;
 use serde_json::Value;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Which nodes must sign, and how soon: derived from the injected faults, never from what the nodes report.
 
-use super::network::Links;
+use crate::namespaces::network::Links;
 use crate::oracle::Quorum;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -103,7 +103,7 @@ impl Conditions {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::partition::network::Link;
+    use crate::namespaces::network::Link;
 
     fn three() -> Conditions {
         Conditions { voters: vec![[1, 2, 3].into()], healthy: [1, 2, 3].into(), ..Conditions::default() }

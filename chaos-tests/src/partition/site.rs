@@ -1,12 +1,12 @@
 //! The machines of a run, what is broken at the moment, and the journal of both.
 
 use super::machine::Machine;
-use super::network::{self, Links, Network};
 use super::quorum::{Conditions, FLOOR, Nodes};
-use super::sandbox::run;
 use super::{Error, Options, POLL, clients};
 use crate::fleet::{self, SEALING_KEY};
 use crate::invariants::l1;
+use crate::namespaces::network::{self, Links, Network};
+use crate::namespaces::process::run;
 use crate::oracle::history::Clock;
 use crate::oracle::recorder::Address;
 use crate::oracle::{History, RequestRecorder, Step};

@@ -1,5 +1,6 @@
 //! The result of a run, as text, JSON or an HTML page.
 
+pub(crate) mod html;
 mod page;
 pub mod timeline;
 

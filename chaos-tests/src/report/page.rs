@@ -1,5 +1,6 @@
 //! The report as one HTML page that needs no script and no other file.
 
+use super::html::{escape, head, label, legend, rectangle, shape};
 use super::timeline::{Second, StepLine};
 use super::{Report, SHOWN_MAX};
 use crate::invariants::{CHECKS, genuine, imported, l1, s1, s2, s3, s4, s6, s8};
@@ -49,24 +50,19 @@ impl Report {
 
 fn page(f: &mut Formatter<'_>, report: &Report) -> fmt::Result {
     let Report { requests, signatures, contested, latency_ms, timeline, .. } = report;
-    let (class, verdict) = if report.is_good() { ("good", "every promise held") } else { ("bad", "failed") };
+    head(f, "Consigner chaos run", report.is_good(), &report.command)?;
     writeln!(
         f,
-        "<!doctype html>\n<html lang=en>\n<meta charset=utf-8>\n<meta name=viewport content=\"width=device-width\">\n\
-         <title>Consigner chaos run: {verdict}</title>\n<style>\n{}</style>\n\
-         <h1>Consigner chaos run: <span class={class}>{verdict}</span></h1>\n<pre>{}</pre>\n\
-         <p>{requests} requests brought {signatures} signatures (median {} ms, 99th percentile {} ms). Rivals were asked \
+        "<p>{requests} requests brought {signatures} signatures (median {} ms, 99th percentile {} ms). Rivals were asked \
          for {contested} slots and targets. {}</p>",
-        include_str!("page.css"),
-        escape(&report.command),
         latency_ms.p50,
         latency_ms.p99,
         escape(&timeline.summary().unwrap_or_default()),
     )?;
     promises(f, report)?;
-    writeln!(f, "<h2>Signatures and latency</h2>\n<p class=legend>")?;
-    LEGEND.iter().try_for_each(|(class, meaning)| writeln!(f, "<span><i class={class}></i>{meaning}</span>"))?;
-    writeln!(f, "</p>\n<div class=plot>")?;
+    writeln!(f, "<h2>Signatures and latency</h2>")?;
+    legend(f, LEGEND)?;
+    writeln!(f, "<div class=plot>")?;
     let total = timeline.seconds.len().max(1);
     let length = total.div_ceil(total.div_ceil(STRIP_SECONDS));
     (0..total).step_by(length).try_for_each(|first| Strip { report, seconds: first..first + length }.fmt(f))?;
@@ -197,23 +193,6 @@ impl Strip<'_> {
         ];
         LEGEND.iter().zip(paths).try_for_each(|((class, meaning), path)| shape(f, class, &path, meaning))
     }
-}
-
-fn rectangle(across: Range<f64>, down: Range<f64>) -> String {
-    format!("M{:.1} {:.1}H{:.1}V{:.1}H{0:.1}z", across.start, down.start, across.end, down.end)
-}
-
-fn shape(f: &mut Formatter<'_>, class: &str, path: &str, tooltip: &str) -> fmt::Result {
-    writeln!(f, "<path class={class} d=\"{path}\"><title>{}</title></path>", escape(tooltip))
-}
-
-fn label(f: &mut Formatter<'_>, class: &str, (x, y): (f64, f64), anchor: &str, text: &str) -> fmt::Result {
-    writeln!(f, "<text class={class} x={x:.1} y={y:.1} text-anchor={anchor}>{}</text>", escape(text))
-}
-
-/// Escapes text between tags; no outside text goes into an attribute.
-fn escape(text: &str) -> String {
-    text.replace('&', "&amp;").replace('<', "&lt;")
 }
 
 #[cfg(test)]

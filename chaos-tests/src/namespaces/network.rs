@@ -2,7 +2,7 @@
 //!
 //! The hosts' TCP is the kernel's. Routing in user space needs neither netem nor netfilter, which many kernels lack.
 
-use super::sandbox::run;
+use super::process::run;
 use crate::rng::Rng;
 use consigner_testkit::process::async_command;
 use std::collections::BTreeMap;
@@ -16,10 +16,10 @@ use tappers::{Interface, Tun};
 use tokio::process::Command;
 
 /// The host of the clients and the operator. Its links are never disturbed.
-const CLIENTS: u64 = 254;
+pub(crate) const CLIENTS: u64 = 254;
 
 /// Where nodes listen for each other.
-pub(super) const PEER_PORTS: Range<u16> = 10_000..11_000;
+pub(crate) const PEER_PORTS: Range<u16> = 10_000..11_000;
 
 /// The limit of packets in flight; more are dropped, as by a router.
 const QUEUE_MAX: usize = 20_000;
@@ -28,7 +28,7 @@ const MTU: usize = 1500;
 
 /// The faults on the link from one host to another.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-pub(super) struct Link {
+pub(crate) struct Link {
     pub is_cut: bool,
     /// Packets to the peer port are dropped; answers to the other host's calls pass.
     pub is_port_closed: bool,
@@ -40,21 +40,21 @@ pub(super) struct Link {
 }
 
 /// The disturbed links, by sender and receiver.
-pub(super) type Links = BTreeMap<(u64, u64), Link>;
+pub(crate) type Links = BTreeMap<(u64, u64), Link>;
 
-pub(super) fn address(host: u64) -> String {
+pub(crate) fn address(host: u64) -> String {
     format!("10.0.0.{host}")
 }
 
 /// A command that runs in the network namespace of the machine with this directory.
-pub(super) fn inside(dir: &Path) -> Command {
+pub(crate) fn inside(dir: &Path) -> Command {
     let mut command = async_command("nsenter");
     command.arg(format!("--net={}", dir.join("net").display()));
     command
 }
 
 /// Its threads end with the program.
-pub(super) struct Network {
+pub(crate) struct Network {
     links: Arc<Mutex<Links>>,
 }
 
