@@ -51,6 +51,11 @@ pub fn next_release(dir: &Path) -> std::io::Result<PathBuf> {
     Ok(link)
 }
 
+/// The absolute path of a binary. A link is not followed, because [`next_release`] depends on its name.
+pub fn absolute(path: PathBuf) -> Result<PathBuf, BinaryError> {
+    existing(std::path::absolute(&path).unwrap_or(path))
+}
+
 fn named() -> Option<PathBuf> {
     std::env::var_os(VARIABLE).map(PathBuf::from)
 }

@@ -13,6 +13,7 @@ pub mod archive;
 pub mod binary;
 pub mod cli;
 pub mod cluster;
+pub mod devnet;
 pub mod failover;
 pub mod faults;
 pub mod fleet;

@@ -8,6 +8,7 @@ use clap::{Parser, ValueEnum as _};
 use consigner_base::error::one_line;
 use consigner_chaos::archive::throughput::{self, ThroughputOptions};
 use consigner_chaos::archive::{self, ArchiveOptions, ConnectionMode, DatabaseFault};
+use consigner_chaos::devnet::{self, Fault};
 use consigner_chaos::failover::{self, FailoverOptions, FailoverReport};
 use consigner_chaos::partition::{self, Episode, Kind};
 use consigner_chaos::report::Report;
@@ -56,6 +57,36 @@ enum Measure {
     Archive(Archive),
     /// Cuts links, breaks machines and changes members in network namespaces, as a seed combines them (needs root)
     Partition(Partition),
+    /// Runs Lodestar on a chain of its own with all keys in a cluster, plays faults, and counts the duties (needs root)
+    Devnet(Devnet),
+}
+
+#[derive(Debug, clap::Args)]
+struct Devnet {
+    /// Repeat the faults for this long [default: play each once]
+    #[arg(long, value_name = "M", value_parser = clap::value_parser!(u64).range(0..=devnet::MINUTES_MAX))]
+    minutes: Option<u64>,
+    /// The faults to play, in this order
+    #[arg(long, value_enum, value_name = "FAULT,..", value_delimiter = ',', default_values_t = Fault::all())]
+    faults: Vec<Fault>,
+    /// Let the sidecar call the nodes, not HAProxy
+    #[arg(long)]
+    no_balancer: bool,
+    /// Give each node a keyholder process
+    #[arg(long)]
+    keyholder: bool,
+    /// Where the page with the plots is written [default: devnet.html]
+    #[arg(long, value_name = "FILE")]
+    html: Option<PathBuf>,
+    /// The consigner to test [default: the one beside this program, or $CONSIGNER_BIN]
+    #[arg(long, value_name = "FILE")]
+    binary: Option<PathBuf>,
+    /// The consigner that the nodes run until the fault `upgrade` [default: the one to test]
+    #[arg(long, value_name = "FILE")]
+    upgrade_from: Option<PathBuf>,
+    /// The directory of the run, when this program starts itself in its namespaces
+    #[arg(long, hide = true)]
+    inside: Option<PathBuf>,
 }
 
 #[derive(Debug, clap::Args)]
@@ -163,6 +194,7 @@ const EXAMPLES: &str = "Examples:
   consigner-chaos --seed 7 --scenario mixed --json
   consigner-chaos partition --seed 7 --minutes 30
   consigner-chaos partition --faults ring,delay+bridge+kill
+  consigner-chaos devnet --minutes 60
   consigner-chaos archive --decisions 100000 --seed 7
   consigner-chaos archive --way pgbouncer --postgres-faults kill,read-only --kills 2
   consigner-chaos archive --throughput --json
@@ -207,6 +239,11 @@ async fn reported(mut args: Args, json: bool) -> Result<ExitCode, Box<dyn std::e
             let binary = own.binary.or(args.binary);
             partitioned(Partition { seed, html, binary, ..own }, json).await
         }
+        Some(Measure::Devnet(own)) => {
+            let html = own.html.or(args.html);
+            let binary = own.binary.or(args.binary);
+            run_devnet(Devnet { html, binary, ..own }, json).await
+        }
         None => with_page(args.html.take(), json, run(args)).await,
     }
 }
@@ -216,11 +253,37 @@ fn print(text: &str, is_good: bool) -> ExitCode {
     ExitCode::from(u8::from(!is_good))
 }
 
+/// A report that can be written as a page.
+trait Page: serde::Serialize + std::fmt::Display {
+    fn is_good(&self) -> bool;
+    fn page(&self) -> String;
+}
+
+impl Page for Report {
+    fn is_good(&self) -> bool {
+        self.is_good()
+    }
+
+    fn page(&self) -> String {
+        self.page()
+    }
+}
+
+impl Page for devnet::Report {
+    fn is_good(&self) -> bool {
+        self.is_good()
+    }
+
+    fn page(&self) -> String {
+        self.page()
+    }
+}
+
 /// Tries the page's path first, so that no long run is lost to a wrong one.
 async fn with_page(
     page: Option<PathBuf>,
     json: bool,
-    run: impl Future<Output = Result<Report, Box<dyn std::error::Error>>>,
+    run: impl Future<Output = Result<impl Page, Box<dyn std::error::Error>>>,
 ) -> Result<ExitCode, Box<dyn std::error::Error>> {
     let unwritable =
         |page: &Path, error| format!("{} cannot be written ({error}); name another with --html", page.display());
@@ -243,8 +306,7 @@ async fn with_page(
 async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn std::error::Error>> {
     let Partition { seed, minutes, nodes, faults, html, binary, inside } = args;
     let seed = seed_or_random(seed)?;
-    let binary = binary.map_or_else(binary::beside, Ok)?;
-    let binary = binary.canonicalize().map_err(|_| binary::BinaryError::Missing(binary))?;
+    let binary = binary::absolute(binary.map_or_else(binary::beside, Ok)?)?;
     let nodes = nodes.unwrap_or(if faults.is_empty() && seed % 2 == 0 { 3 } else { 5 });
     let options = partition::Options { seed, nodes, minutes, faults, binary };
     options.check()?;
@@ -255,6 +317,26 @@ async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn st
     eprintln!("again: {}", options.command());
     let page = html.unwrap_or_else(|| format!("chaos-{seed}.html").into());
     with_page(Some(page), json, async { Ok(partition::run(&options, &dir).await?) }).await
+}
+
+async fn run_devnet(args: Devnet, json: bool) -> Result<ExitCode, Box<dyn std::error::Error>> {
+    let binary = binary::absolute(args.binary.map_or_else(binary::beside, Ok)?)?;
+    let options = devnet::Options {
+        upgrade_from: args.upgrade_from.map_or_else(|| Ok(binary.clone()), binary::absolute)?,
+        binary,
+        faults: args.faults,
+        minutes: args.minutes.unwrap_or(0),
+        uses_balancer: !args.no_balancer,
+        uses_keyholder: args.keyholder,
+    };
+    options.check()?;
+
+    let Some(dir) = args.inside else {
+        devnet::check_host().await?;
+        return Ok(repeat_in_namespaces().await?);
+    };
+    let page = args.html.unwrap_or_else(|| "devnet.html".into());
+    with_page(Some(page), json, async { Ok(devnet::run(&options, &dir).await?) }).await
 }
 
 async fn repeat_in_namespaces() -> std::io::Result<ExitCode> {

@@ -53,7 +53,7 @@ pub fn bao() -> PathBuf {
 /// Requires a package that `.ci/components` has installed. Returns the directory from which Node.js finds it.
 #[track_caller]
 pub fn npm_package(name: &str) -> PathBuf {
-    let directory = workspace().join("target/components/npm");
+    let directory = components().join("npm");
     let is_installed = directory.join("node_modules").join(name).is_dir();
     require(name, is_installed.then_some(directory), ".ci/components installs it with npm")
 }
@@ -80,10 +80,15 @@ pub fn require<T>(name: &str, found: Option<T>, advice: impl Display) -> T {
 
 /// Searches what `.ci/components` has installed, `PATH`, and the directories that only root has in its `PATH`.
 pub fn find_program(name: &str) -> Option<PathBuf> {
-    let mut directories = vec![workspace().join("target/components/bin")];
+    let mut directories = vec![components().join("bin")];
     directories.extend(std::env::split_paths(&std::env::var_os("PATH").unwrap_or_default()));
     directories.extend(["/usr/sbin".into(), "/sbin".into()]);
     directories.iter().map(|directory| directory.join(name)).find(|file| file.is_file())
+}
+
+/// Where `.ci/components` installs.
+pub fn components() -> PathBuf {
+    workspace().join("target/components")
 }
 
 fn workspace() -> &'static Path {

@@ -152,6 +152,17 @@ impl Postgres {
         self.go();
     }
 
+    /// Restarts the server so that it also serves this address and its network.
+    pub fn serve_on(&self, address: &str) {
+        self.issuer.issue(&Subject::node("localhost").dns(address).for_servers_only()).write(&self.dir, "server");
+        give(&self.path("server-key.pem"), self.user);
+        self.sql("postgres", &format!("ALTER SYSTEM SET listen_addresses = '127.0.0.1,{address}'"));
+
+        let access = self.path("data/pg_hba.conf");
+        std::fs::write(&access, std::fs::read_to_string(&access).unwrap().replace("127.0.0.0/8", "samenet")).unwrap();
+        self.restart();
+    }
+
     /// From now on nothing can be written to this database (or, again, it can); sessions end so that all notice.
     pub fn read_only(&self, database: &str, on: bool) {
         // The superuser's own session is spared, else it could not be turned off again.

@@ -28,6 +28,8 @@ pub struct Database {
     postgres: Arc<Postgres>,
     pooler: Option<PgBouncer>,
     way: ConnectionMode,
+    /// Where the nodes reach Postgres itself.
+    host: String,
     _home: TempDir,
 }
 
@@ -44,7 +46,13 @@ impl Database {
                 None => return Ok(None),
             },
         };
-        Ok(Some(Self { postgres: Arc::new(postgres), pooler, way, _home: home }))
+        Ok(Some(Self { postgres: Arc::new(postgres), pooler, way, host: "localhost".to_owned(), _home: home }))
+    }
+
+    /// Also serves on this address, for nodes in other network namespaces.
+    pub fn serve_on(&mut self, address: &str) {
+        self.postgres.serve_on(address);
+        address.clone_into(&mut self.host);
     }
 
     /// YAML for every node: archive often, so that a run has many batches.
@@ -52,7 +60,7 @@ impl Database {
     pub fn overlay(&self) -> String {
         let url = match &self.pooler {
             Some(pooler) => pooler.url(NAME),
-            None => self.postgres.url(WRITER, NAME),
+            None => format!("postgres://{WRITER}@{}:{}/{NAME}", self.host, self.postgres.port),
         };
         let binding = match self.way {
             ConnectionMode::Direct => "require",

@@ -74,14 +74,14 @@ struct Outcomes {
 /// Runs all checks.
 #[must_use]
 pub fn judge(proof: &ArchiveEvidence) -> Vec<Violation> {
+    [rows_match_requests(proof), live(proof), export(proof), outages(proof)].concat()
+}
+
+/// Runs the checks that need only the requests and the rows.
+#[must_use]
+pub fn rows_match_requests(proof: &ArchiveEvidence) -> Vec<Violation> {
     let fates = fates(&proof.exchanges);
-    let mut violations = signatures(proof, &fates);
-    violations.extend(refusals(proof, &fates));
-    violations.extend(s1(proof));
-    violations.extend(live(proof));
-    violations.extend(export(proof));
-    violations.extend(outages(proof));
-    violations
+    [signatures(proof, &fates), refusals(proof, &fates), s1(proof)].concat()
 }
 
 /// The number of signature rows whose reply no client received.

@@ -2,7 +2,7 @@
 //! rows, so it must not be used here.
 
 use crate::oracle::Content;
-use consigner_rules::{PublicKey, Root};
+use consigner_rules::{PublicKey, Root, SigningType};
 
 /// The query for all signatures, in log order.
 pub const SIGNED: &str = "SELECT encode(public_key, 'hex'), duty, coalesce(slot, 0), coalesce(source_epoch, 0),
@@ -49,6 +49,7 @@ fn row(line: &str) -> Option<Row> {
     let content = match *duty {
         "block" => Content::Block { slot: slot.parse().ok()? },
         "attestation" => Content::Attestation { source: source.parse().ok()?, target: target.parse().ok()? },
+        "exit" => Content::Unslashable { kind: SigningType::VoluntaryExit },
         _ => return None,
     };
     Some(Row {
@@ -90,7 +91,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn rows_of_both_duties_are_read_and_nothing_else_is() {
+    fn rows_of_known_duties_are_read_and_nothing_else_is() {
         let key = "01".repeat(48);
         let root = "02".repeat(32);
         let text = format!("{key},block,7,0,0,{root},3,10,0\n{key},attestation,0,3,4,{root},0,10,1\n\n");
@@ -100,7 +101,7 @@ mod tests {
         assert_eq!(found[1].claim, claim(Content::Attestation { source: 3, target: 4 }));
         assert_eq!((found[0].node, found[1].log_index, found[1].ordinal), (3, 10, 1));
         assert!(rows("a,b").is_err());
-        assert!(rows(&format!("{key},exit,7,0,0,{root},3,10,0")).is_err());
+        assert!(rows(&format!("{key},randao,7,0,0,{root},3,10,0")).is_err());
     }
 
     #[test]

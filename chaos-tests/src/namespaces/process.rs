@@ -1,7 +1,9 @@
 //! Starts the programs of a run.
 
+use std::ffi::OsStr;
 use std::fs::File;
 use std::io;
+use std::iter::once;
 use std::path::Path;
 use std::process::Stdio;
 use tokio::process::{Child, Command};
@@ -10,8 +12,10 @@ use tokio::process::{Child, Command};
 pub(crate) async fn run(command: &mut Command) -> io::Result<String> {
     let output = command.stdin(Stdio::null()).kill_on_drop(true).output().await?;
     if !output.status.success() {
+        let command = command.as_std();
+        let words = Vec::from_iter(once(command.get_program()).chain(command.get_args()).map(OsStr::to_string_lossy));
         let stderr = String::from_utf8_lossy(&output.stderr);
-        return Err(io::Error::other(format!("{:?}: {}: {}", command.as_std(), output.status, stderr.trim())));
+        return Err(io::Error::other(format!("`{}`: {}: {}", words.join(" "), output.status, stderr.trim())));
     }
     Ok(String::from_utf8_lossy(&output.stdout).into_owned())
 }

@@ -78,6 +78,12 @@ impl Message {
 }
 
 impl Content {
+    /// Whether it is a block or a vote.
+    #[must_use]
+    pub const fn is_slashable(self) -> bool {
+        !matches!(self, Self::Unslashable { .. })
+    }
+
     /// Whether both have the same slot or target, so that one must be refused if their roots differ.
     #[must_use]
     pub fn is_rival_of(self, other: Self) -> bool {

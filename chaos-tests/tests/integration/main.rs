@@ -8,6 +8,7 @@ mod cluster_end;
 mod conflicts;
 mod cut_links;
 mod deletion;
+mod devnet;
 mod elections;
 mod keyholder;
 mod leader_kills;

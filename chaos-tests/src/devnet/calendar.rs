@@ -1,0 +1,74 @@
+//! The devnet's slots and epochs, on the clock of the run.
+
+use crate::oracle::history::Clock;
+use consigner_rules::{Epoch, Slot};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+/// With shorter slots, Lodestar's sync contributions are late.
+pub(super) const SLOT: Duration = Duration::from_secs(2);
+
+/// From the minimal preset.
+pub(super) const SLOTS_PER_EPOCH: u64 = 8;
+
+/// The first signatures are for phase 0, and the chain forks twice while the faults are played.
+pub(super) const ALTAIR_EPOCH: Epoch = 2;
+pub(super) const BELLATRIX_EPOCH: Epoch = 3;
+
+pub(super) const fn first_slot(epoch: Epoch) -> Slot {
+    epoch * SLOTS_PER_EPOCH
+}
+
+pub(super) const fn epoch_of(slot: Slot) -> Epoch {
+    slot / SLOTS_PER_EPOCH
+}
+
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Calendar {
+    clock: Clock,
+    /// On `clock`.
+    genesis: Duration,
+    /// In seconds since 1970.
+    pub genesis_time: u64,
+}
+
+impl Calendar {
+    /// A chain that starts after about `delay`, on a whole second.
+    pub fn starting_in(delay: Duration) -> Self {
+        let clock = Clock::start();
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let genesis_time = (now + delay).as_secs();
+        Self { clock, genesis: Duration::from_secs(genesis_time).saturating_sub(now), genesis_time }
+    }
+
+    pub const fn clock(&self) -> &Clock {
+        &self.clock
+    }
+
+    pub fn now(&self) -> Duration {
+        self.clock.now()
+    }
+
+    pub fn slot_at(&self, time: Duration) -> Slot {
+        time.saturating_sub(self.genesis).as_secs() / SLOT.as_secs()
+    }
+
+    pub fn slot(&self) -> Slot {
+        self.slot_at(self.now())
+    }
+
+    pub fn epoch(&self) -> Epoch {
+        epoch_of(self.slot())
+    }
+
+    pub fn start_of(&self, slot: Slot) -> Duration {
+        self.genesis + Duration::from_secs(slot * SLOT.as_secs())
+    }
+
+    pub async fn sleep_until_slot(&self, slot: Slot) {
+        tokio::time::sleep(self.start_of(slot).saturating_sub(self.now())).await;
+    }
+
+    pub async fn sleep_slots(&self, slots: u64) {
+        self.sleep_until_slot(self.slot() + slots).await;
+    }
+}

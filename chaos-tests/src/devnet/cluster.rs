@@ -1,0 +1,173 @@
+//! Three nodes as `consigner init` writes them, each in a network namespace, and the operator's commands for them.
+
+use super::lodestar::{VALIDATORS, network_file};
+use super::{Error, Options};
+use crate::archive::database::Database;
+use crate::cluster::process::signal;
+use crate::namespaces::network::{self, Link, Links, Network};
+use crate::namespaces::process::{run, spawn};
+use crate::perimeter::credentials::lay;
+use consigner_keys::development::interop_secret;
+use consigner_testkit::process::async_command;
+use rustix::process::Signal;
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::process::Output;
+use std::time::Duration;
+use tokio::process::{Child, Command};
+use tokio::sync::watch;
+
+pub(super) const NODES: [u64; 3] = [1, 2, 3];
+
+/// Twice what the manual promises.
+const STOP_MAX: Duration = Duration::from_secs(20);
+
+pub(super) struct Cluster {
+    /// The operator's working directory. `init` writes `cluster` in it.
+    dir: PathBuf,
+    /// The operator's binary.
+    binary: PathBuf,
+    /// The binary that each node starts next.
+    installed: BTreeMap<u64, PathBuf>,
+    processes: BTreeMap<u64, Child>,
+    pids: watch::Sender<BTreeMap<u64, u32>>,
+    network: Network,
+}
+
+impl Cluster {
+    /// Makes the machines, and starts nothing.
+    pub async fn new(options: &Options, dir: &Path) -> io::Result<Self> {
+        let machines = NODES.map(|node| (node, machine_dir(dir, node)));
+        for (_, machine) in &machines {
+            std::fs::create_dir(machine)?;
+        }
+
+        // No link loses packets at random, so the seed has no effect.
+        let network = Network::new(0, machines.iter().map(|(node, machine)| (*node, machine.as_path()))).await?;
+        Ok(Self {
+            dir: dir.to_owned(),
+            binary: options.binary.clone(),
+            installed: NODES.map(|node| (node, options.upgrade_from.clone())).into(),
+            processes: BTreeMap::new(),
+            pids: watch::Sender::default(),
+            network,
+        })
+    }
+
+    /// Runs `init`, and adds `settings` for all nodes.
+    pub async fn configure(&self, genesis_time: u64, validators_root: &str, settings: &str) -> io::Result<()> {
+        std::fs::write(self.dir.join("network.yaml"), network_file())?;
+        let hosts = NODES.map(network::address).join(",");
+        let chain = format!("--genesis-time {genesis_time} --genesis-validators-root {validators_root}");
+        run(&mut self.consigner(&format!("init --to cluster --host {hosts} --network network.yaml {chain}"))).await?;
+
+        std::fs::write(self.dir.join("cluster/shared.yaml"), settings)?;
+        self.operate("init update").await
+    }
+
+    /// Starts the nodes, forms the cluster and imports the keys.
+    pub async fn form(&mut self, database: &Database) -> io::Result<()> {
+        run(self.consigner("archive migrate").args(database.migrating())).await?;
+        for node in NODES {
+            self.start(node)?;
+        }
+        self.operate("cluster init --wait 1m").await?;
+
+        let key_file = |index| {
+            let secret = interop_secret(index).expose_hex();
+            (format!("keys/{index}.yaml"), format!("type: file-raw\nprivateKey: \"{}\"\n", *secret))
+        };
+        lay(&self.dir, &(0..VALIDATORS).map(key_file).collect::<Vec<_>>()).map_err(io::Error::other)?;
+        self.operate("keys import --web3signer-config keys --justified-epoch 0").await
+    }
+
+    pub fn binary(&self) -> &Path {
+        &self.binary
+    }
+
+    /// A command of the operator's binary. No argument may contain a space.
+    pub fn consigner(&self, arguments: &str) -> Command {
+        let mut command = async_command(&self.binary);
+        command.args(arguments.split(' ')).current_dir(&self.dir);
+        command
+    }
+
+    /// Runs a command on the cluster that must succeed.
+    pub async fn operate(&self, arguments: &str) -> io::Result<()> {
+        run(self.consigner(arguments).args(["--dir", "cluster"])).await.map(drop)
+    }
+
+    /// Runs `cluster status`, whose exit code is part of its answer.
+    pub async fn status(&self, flags: &[&str]) -> io::Result<Output> {
+        self.consigner("cluster status --dir cluster").args(flags).output().await
+    }
+
+    pub async fn leader(&self) -> Result<u64, Error> {
+        let output = self.status(&["--json"]).await?;
+        let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
+
+        let mut nodes = status["nodes"].as_array().into_iter().flatten();
+        let leader = nodes.find(|node| node["status"]["role"] == "leader").and_then(|node| node["id"].as_u64());
+        leader.ok_or_else(|| Error::Failed(format!("no node leads: {}", String::from_utf8_lossy(&output.stderr))))
+    }
+
+    /// Installs the operator's binary for the node's next start.
+    pub fn install(&mut self, node: u64) {
+        self.installed.insert(node, self.binary.clone());
+    }
+
+    pub fn start(&mut self, node: u64) -> io::Result<()> {
+        let machine = machine_dir(&self.dir, node);
+        let mut command = network::inside(&machine);
+        command.arg(&self.installed[&node]).arg("run");
+        command.arg("--config").arg(self.dir.join(format!("cluster/node{node}/consigner.yaml")));
+        // The machines share a file system, so they cannot all use /var/lib/consigner.
+        command.arg("--node-data-dir").arg(machine.join("data"));
+
+        let process = spawn(&mut command, &self.dir.join(format!("node{node}.log")))?;
+        self.pids.send_modify(|pids| pids.extend(process.id().map(|pid| (node, pid))));
+        self.processes.insert(node, process);
+        Ok(())
+    }
+
+    /// Signals these nodes at the same moment, and waits for their end.
+    pub async fn end(&mut self, nodes: &[u64], how: Signal) -> Result<(), Error> {
+        let ending: Vec<_> = self.processes.extract_if(.., |node, _| nodes.contains(node)).collect();
+        for (node, process) in &ending {
+            let signalled = signal(process.id().unwrap_or_default(), &self.dir, how);
+            signalled.map_err(|_| Error::Failed(format!("node {node} has ended by itself")))?;
+        }
+
+        for (node, mut process) in ending {
+            let too_slow = |_| Error::Failed(format!("node {node} still runs {STOP_MAX:?} after {how:?}"));
+            tokio::time::timeout(STOP_MAX, process.wait()).await.map_err(too_slow)??;
+        }
+        Ok(())
+    }
+
+    /// Drops all packets between this node and its peers. Clients still reach it.
+    pub fn isolate(&self, node: u64) {
+        let cut = Link { is_cut: true, ..Link::default() };
+        let peers = NODES.into_iter().filter(|peer| *peer != node);
+        self.network.set(&peers.flat_map(|peer| [((node, peer), cut), ((peer, node), cut)]).collect());
+    }
+
+    pub fn reconnect(&self) {
+        self.network.set(&Links::new());
+    }
+
+    /// The process that each node started last.
+    pub fn pids(&self) -> watch::Receiver<BTreeMap<u64, u32>> {
+        self.pids.subscribe()
+    }
+
+    pub fn data_dirs(&self) -> BTreeMap<u64, PathBuf> {
+        NODES.map(|node| (node, machine_dir(&self.dir, node).join("data"))).into()
+    }
+}
+
+fn machine_dir(dir: &Path, node: u64) -> PathBuf {
+    dir.join(format!("machine{node}"))
+}

@@ -1,0 +1,181 @@
+//! What happens to the cluster while the validators perform their duties.
+
+use super::calendar::{SLOT, SLOTS_PER_EPOCH, first_slot};
+use super::cluster::NODES;
+use super::lodestar::{BEACON_URL, VALIDATORS};
+use super::site::Site;
+use super::{Error, progress};
+use crate::namespaces::process::run;
+use crate::oracle::Content;
+use clap::ValueEnum as _;
+use consigner_keys::development::interop_secret;
+use consigner_rules::{Epoch, Slot};
+use consigner_testkit::process::async_command;
+use rustix::process::Signal;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::ops::Range;
+
+const EXIT_RUNBOOK: &str = include_str!("../../../docs/runbooks/voluntary-exit.md");
+
+/// How long a leader stays dead or cut off.
+const OUTAGE_SLOTS: u64 = 4;
+
+/// For how many slots two clients must have made rival blocks.
+const CONTESTED_SLOTS_MIN: usize = 2;
+
+/// An event of a run.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, clap::ValueEnum, serde::Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Fault {
+    /// Nothing happens for an epoch
+    None,
+    /// Each node in turn is stopped, and starts the binary under test
+    Upgrade,
+    /// The leader gets SIGKILL, and starts again four slots later
+    KillLeader,
+    /// The leader is cut off from its peers for four slots
+    Partition,
+    /// A second validator client runs the same keys, and makes other blocks
+    TwoClients,
+    /// A validator exits by the runbook
+    Exit,
+    /// All nodes get SIGKILL and stay down for an epoch, which stalls the chain
+    PowerCut,
+}
+
+/// The epochs from a fault to the recovery from it.
+#[derive(Debug, Clone, serde::Serialize)]
+pub(super) struct Period {
+    pub fault: Fault,
+    pub epochs: Range<Epoch>,
+}
+
+impl Fault {
+    /// All faults, in the order of a round.
+    #[must_use]
+    pub fn all() -> Vec<Self> {
+        Self::value_variants().into()
+    }
+}
+
+/// As on the command line.
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.to_possible_value().map_or(Ok(()), |value| f.pad(value.get_name()))
+    }
+}
+
+impl Site {
+    /// Plays a fault that begins in this epoch, and returns once the cluster has recovered.
+    pub async fn play(&mut self, fault: Fault, epoch: Epoch) -> Result<(), Error> {
+        self.calendar.sleep_until_slot(first_slot(epoch)).await;
+        let leader = self.cluster.leader().await?;
+
+        // The start of a slot is the worst moment: its block is about to be signed.
+        self.calendar.sleep_slots(1).await;
+        match fault {
+            Fault::None => Ok(()),
+            Fault::Upgrade => self.upgrade().await,
+            Fault::KillLeader => self.kill(leader).await,
+            Fault::Partition => self.partition(leader).await,
+            Fault::TwoClients => self.run_second_client().await,
+            Fault::Exit => self.exit(VALIDATORS - 1).await,
+            Fault::PowerCut => self.cut_power().await,
+        }
+    }
+
+    /// Step 3 of "Upgrade" in docs/OPERATIONS.md.
+    async fn upgrade(&mut self) -> Result<(), Error> {
+        for node in NODES {
+            self.cluster.end(&[node], Signal::TERM).await?;
+            self.cluster.install(node);
+            self.cluster.start(node)?;
+            self.wait_until_healthy().await?;
+        }
+        Ok(())
+    }
+
+    async fn kill(&mut self, node: u64) -> Result<(), Error> {
+        self.cluster.end(&[node], Signal::KILL).await?;
+        self.calendar.sleep_slots(OUTAGE_SLOTS).await;
+        self.cluster.start(node)?;
+        self.wait_until_healthy().await
+    }
+
+    async fn partition(&self, node: u64) -> Result<(), Error> {
+        self.cluster.isolate(node);
+        self.calendar.sleep_slots(OUTAGE_SLOTS).await;
+        self.cluster.reconnect();
+        self.wait_until_healthy().await
+    }
+
+    async fn wait_until_healthy(&self) -> Result<(), Error> {
+        Ok(self.cluster.operate("cluster status --wait 2m").await?)
+    }
+
+    async fn run_second_client(&self) -> Result<(), Error> {
+        let first_slot = self.calendar.slot();
+        let mut client = self.lodestar.start_client("second-client", &self.tap.url)?;
+
+        let has_rivals = async || self.contested_slots(first_slot) >= CONTESTED_SLOTS_MIN;
+        self.wait_for("rival blocks of the two clients", has_rivals).await?;
+
+        // A block that the second client has had signed is lost unless it also publishes it.
+        self.calendar.sleep_slots(1).await;
+        tokio::time::sleep(SLOT * 9 / 10).await;
+        client.kill().await?;
+        Ok(())
+    }
+
+    fn contested_slots(&self, first_slot: Slot) -> usize {
+        let mut roots: BTreeMap<Slot, BTreeSet<_>> = BTreeMap::new();
+        for exchange in self.tap.exchanges() {
+            if let Content::Block { slot } = exchange.message.content {
+                roots.entry(slot).or_default().insert(exchange.message.root);
+            }
+        }
+        roots.range(first_slot..).filter(|(_, roots)| roots.len() > 1).count()
+    }
+
+    async fn exit(&self, index: u64) -> Result<(), Error> {
+        let commands = EXIT_RUNBOOK.split("```sh\n").skip(1).filter_map(|block| block.split("```").next());
+        let script = format!("consigner() {{ \"$BINARY\" \"$@\"; }}\n{}", commands.collect::<String>());
+
+        let mut shell = async_command("bash");
+        shell.args(["-e", "-o", "pipefail", "-c", &script]).current_dir(&self.dir);
+        shell.env("BINARY", self.cluster.binary()).env("BEACON", BEACON_URL);
+        run(shell.env("PUBKEY", interop_secret(index).public_key().to_string())).await?;
+
+        let is_exiting =
+            async || self.beacon.validator_status(index).await.is_ok_and(|status| status == "active_exiting");
+        self.wait_for("the chain to include the exit", is_exiting).await
+    }
+
+    async fn cut_power(&mut self) -> Result<(), Error> {
+        self.cluster.end(&NODES, Signal::KILL).await?;
+        self.calendar.sleep_slots(SLOTS_PER_EPOCH).await;
+        for node in NODES {
+            self.cluster.start(node)?;
+        }
+
+        let epoch_of_return = self.calendar.epoch();
+        self.correct_floor().await?;
+        self.wait_for_finality(epoch_of_return).await?;
+        self.wait_until_healthy().await
+    }
+
+    /// "Correct a floor" in docs/OPERATIONS.md: the operator acts when `cluster status` names the command.
+    async fn correct_floor(&self) -> Result<(), Error> {
+        let names_command = async || {
+            self.cluster.status(&[]).await.is_ok_and(|status| {
+                status.status.code() == Some(3) && String::from_utf8_lossy(&status.stdout).contains("--justified-epoch")
+            })
+        };
+        self.wait_for("`cluster status` to ask for the justified epoch", names_command).await?;
+
+        let resume = format!("cluster resume --justified-epoch {}", self.beacon.checkpoints().await?.justified);
+        progress(&format!("epoch {}: {resume}", self.calendar.epoch()));
+        Ok(self.cluster.operate(&resume).await?)
+    }
+}

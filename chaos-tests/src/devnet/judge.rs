@@ -1,0 +1,224 @@
+//! Counts the duties of each epoch, and checks what a run has observed.
+
+use super::beacon::ChainRecord;
+use super::calendar::{ALTAIR_EPOCH, Calendar, epoch_of, first_slot};
+use super::faults::{Fault, Period};
+use crate::archive::judge::{ArchiveEvidence, rows_match_requests};
+use crate::archive::rows::Row;
+use crate::invariants::{Violation, genuine, s1};
+use crate::oracle::release::releases;
+use crate::oracle::{Content, Evidence, Exchange};
+use consigner_rules::Epoch;
+use serde::Serialize;
+use std::collections::{BTreeMap, BTreeSet};
+use std::iter::Sum;
+use std::ops::Range;
+use std::time::Duration;
+
+// The names of the checks in a report.
+const RECOVERS: &str = "recovers";
+const SERVED: &str = "served";
+const INCLUDED: &str = "included";
+
+/// From the minimal preset.
+const SYNC_COMMITTEE_SEATS: usize = 32;
+
+/// The share of each of [`Tally::duties`] that the chain must include. On a busy machine Lodestar itself is late with
+/// some, and it skips the sync committee's next slot whenever it is late with one.
+const INCLUDED_PERCENT_MIN: [usize; 3] = [80, 80, 40];
+
+/// Everything that a run has seen.
+pub(super) struct Observations {
+    pub calendar: Calendar,
+    pub periods: Vec<Period>,
+    /// Why the run ended early.
+    pub failure: Option<String>,
+    pub chain: ChainRecord,
+    pub exchanges: Vec<Exchange>,
+    pub archived: Vec<Row>,
+    pub refusals: Vec<Row>,
+    /// When the host kept this program from running.
+    pub stalls: Vec<Range<Duration>>,
+}
+
+/// The duties of one kind.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+pub(super) struct Duties {
+    pub due: usize,
+    pub included: usize,
+}
+
+/// What happened in some epochs.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
+pub(super) struct Tally {
+    pub epochs: usize,
+    pub attestations: Duties,
+    pub signed_attestations: usize,
+    pub blocks: Duties,
+    pub signed_blocks: usize,
+    /// One for each seat and slot.
+    pub sync_messages: Duties,
+    pub requests: usize,
+    /// Requests that got no signature.
+    pub unsigned: usize,
+    pub slowest_ms: u128,
+}
+
+impl Duties {
+    pub const fn missed(self) -> usize {
+        self.due.saturating_sub(self.included)
+    }
+
+    const fn plus(self, other: Self) -> Self {
+        Self { due: self.due + other.due, included: self.included + other.included }
+    }
+}
+
+impl Tally {
+    pub const fn duties(&self) -> [(&'static str, Duties); 3] {
+        [("attestations", self.attestations), ("blocks", self.blocks), ("sync committee messages", self.sync_messages)]
+    }
+}
+
+impl Sum for Tally {
+    fn sum<I: Iterator<Item = Self>>(tallies: I) -> Self {
+        tallies.fold(Self::default(), |sum, tally| Self {
+            epochs: sum.epochs + tally.epochs,
+            attestations: sum.attestations.plus(tally.attestations),
+            signed_attestations: sum.signed_attestations + tally.signed_attestations,
+            blocks: sum.blocks.plus(tally.blocks),
+            signed_blocks: sum.signed_blocks + tally.signed_blocks,
+            sync_messages: sum.sync_messages.plus(tally.sync_messages),
+            requests: sum.requests + tally.requests,
+            unsigned: sum.unsigned + tally.unsigned,
+            slowest_ms: sum.slowest_ms.max(tally.slowest_ms),
+        })
+    }
+}
+
+impl Observations {
+    /// One for each epoch that was played.
+    pub fn tallies(&self) -> BTreeMap<Epoch, (Fault, Tally)> {
+        let mut requests: BTreeMap<Epoch, Vec<&Exchange>> = BTreeMap::new();
+        for exchange in &self.exchanges {
+            requests.entry(self.epoch_sent(exchange)).or_default().push(exchange);
+        }
+
+        let mut tallies = BTreeMap::new();
+        for period in &self.periods {
+            for epoch in period.epochs.clone() {
+                let tally = self.tally(epoch, requests.get(&epoch).map_or(&[], Vec::as_slice));
+                tallies.insert(epoch, (period.fault, tally));
+            }
+        }
+        tallies
+    }
+
+    fn tally(&self, epoch: Epoch, requests: &[&Exchange]) -> Tally {
+        let chain = &self.chain;
+        let slots = first_slot(epoch)..first_slot(epoch + 1);
+        let blocks = chain.blocks.range(slots.clone());
+        // The first block of Altair has no messages to include.
+        let sync_slots = slots.clone().filter(|slot| *slot > first_slot(ALTAIR_EPOCH));
+
+        let mut signed_blocks = BTreeSet::new();
+        let mut signed_attestations = BTreeSet::new();
+        for message in requests.iter().filter(|exchange| exchange.is_ok()).map(|exchange| &exchange.message) {
+            match message.content {
+                Content::Block { slot } => signed_blocks.insert(slot),
+                Content::Attestation { target, .. } => signed_attestations.insert((message.validator, target)),
+                Content::Unslashable { .. } => continue,
+            };
+        }
+
+        let latencies = requests.iter().filter_map(|exchange| Some(exchange.answered_at()? - exchange.sent_at));
+        Tally {
+            epochs: 1,
+            attestations: Duties {
+                due: chain.exit_epochs.iter().filter(|exit_epoch| epoch < **exit_epoch).count(),
+                included: chain.attestations.range((slots.start, 0, 0)..(slots.end, 0, 0)).count(),
+            },
+            signed_attestations: signed_attestations.len(),
+            blocks: Duties { due: slots.count(), included: blocks.clone().count() },
+            signed_blocks: signed_blocks.len(),
+            sync_messages: Duties {
+                due: sync_slots.count() * SYNC_COMMITTEE_SEATS,
+                included: blocks.map(|(_, sync_seats)| sync_seats).sum(),
+            },
+            requests: requests.len(),
+            unsigned: requests.iter().filter(|exchange| !exchange.is_ok()).count(),
+            slowest_ms: latencies.max().unwrap_or_default().as_millis(),
+        }
+    }
+
+    pub fn violations(&self) -> Vec<Violation> {
+        let mut violations = Vec::from_iter(self.failure.iter().map(|why| Violation::new(RECOVERS, why, Vec::new())));
+        violations.extend(self.unserved_requests());
+        violations.extend(self.missed_duties());
+
+        // The chain verifies the other signatures.
+        let slashable = self.exchanges.iter().filter(|exchange| exchange.message.content.is_slashable());
+        let exchanges: Vec<Exchange> = slashable.cloned().collect();
+        let evidence = Evidence { releases: releases(&exchanges), exchanges, ..Evidence::default() };
+        violations.extend(genuine::check(&evidence));
+        violations.extend(s1::check(&evidence));
+
+        violations.extend(rows_match_requests(&ArchiveEvidence {
+            exchanges: evidence.exchanges,
+            signed: as_the_tap_sees(&self.archived),
+            refused: as_the_tap_sees(&self.refusals),
+            ..ArchiveEvidence::default()
+        }));
+        violations
+    }
+
+    fn unserved_requests(&self) -> Option<Violation> {
+        let unserved: Vec<&Exchange> = self.exchanges.iter().filter(|exchange| self.is_unserved(exchange)).collect();
+        let what = format!("{} requests got no signature although a quorum was up", unserved.len());
+        let examples = unserved.iter().take(10).map(ToString::to_string).collect();
+        (!unserved.is_empty()).then(|| Violation::new(SERVED, what, examples))
+    }
+
+    fn is_unserved(&self, exchange: &Exchange) -> bool {
+        let epoch = self.epoch_sent(exchange);
+        let Some(period) = self.periods.iter().find(|period| period.epochs.contains(&epoch)) else { return false };
+
+        let answered_at = exchange.answered_at().unwrap_or(Duration::MAX);
+        let is_host_stalled =
+            || self.stalls.iter().any(|stall| stall.start < answered_at && exchange.sent_at < stall.end);
+        match exchange.status() {
+            Some(200) => false,
+            Some(412 | 503) if period.fault == Fault::PowerCut => false,
+            Some(412) => period.fault != Fault::TwoClients,
+            Some(503) => !is_host_stalled(),
+            _ => true,
+        }
+    }
+
+    fn missed_duties(&self) -> Vec<Violation> {
+        let with_quorum = self.tallies().into_values().filter(|(fault, _)| *fault != Fault::PowerCut);
+        let total: Tally = with_quorum.map(|(_, tally)| tally).sum();
+
+        let mut violations = Vec::new();
+        for ((kind, Duties { due, included }), percent_min) in total.duties().into_iter().zip(INCLUDED_PERCENT_MIN) {
+            if 100 * included < percent_min * due {
+                let what = format!("the chain includes only {included} of {due} {kind}");
+                violations.push(Violation::new(INCLUDED, what, Vec::new()));
+            }
+        }
+        violations
+    }
+
+    fn epoch_sent(&self, exchange: &Exchange) -> Epoch {
+        epoch_of(self.calendar.slot_at(exchange.sent_at))
+    }
+}
+
+/// The tap sees neither the operator's exit, nor which node the sidecar asks.
+fn as_the_tap_sees(rows: &[Row]) -> Vec<Row> {
+    rows.iter().filter(|row| row.claim.1.is_slashable()).map(|row| Row { node: 0, ..*row }).collect()
+}
+
+#[cfg(test)]
+#[path = "judge_tests.rs"]
+mod tests;

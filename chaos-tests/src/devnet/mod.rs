@@ -1,0 +1,168 @@
+//! `consigner-chaos devnet`: a real validator client on a real chain, with all of its keys in a cluster.
+//!
+//! ```text
+//! beacon node <- validator client -> tap -> sidecar -> HAProxy -> three nodes -> Postgres
+//! ```
+//!
+//! The chain shows which duties were performed. It sees only what is published and has no slasher, so the tap records
+//! every request as well.
+
+mod beacon;
+mod calendar;
+mod cluster;
+mod faults;
+mod judge;
+mod lodestar;
+mod page;
+mod report;
+mod resources;
+mod site;
+mod tap;
+
+pub use faults::Fault;
+pub use report::Report;
+
+use crate::fleet;
+use crate::host_load::HostLoad;
+use crate::namespaces;
+use consigner_testkit::need::find_program;
+use faults::Period;
+use judge::Observations;
+use site::Site;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// The longest run whose requests the history holds.
+pub const MINUTES_MAX: u64 = 120;
+
+/// The programs that a run calls, with their Debian packages.
+const TOOLS: [(&str, &str); 3] = [("node", "nodejs"), ("curl", "curl"), ("jq", "jq")];
+
+/// What to play.
+#[derive(Debug, Clone)]
+pub struct Options {
+    /// The `consigner` under test, as an absolute path.
+    pub binary: PathBuf,
+    /// The `consigner` that the nodes run until the first upgrade, as an absolute path.
+    pub upgrade_from: PathBuf,
+    /// The faults of one round, in order.
+    pub faults: Vec<Fault>,
+    /// Rounds are repeated for this long.
+    pub minutes: u64,
+    /// Whether the sidecar calls HAProxy rather than the nodes.
+    pub uses_balancer: bool,
+    /// Whether each node keeps its keys in a keyholder process.
+    pub uses_keyholder: bool,
+}
+
+/// Why a run ended early.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// This machine cannot play the run.
+    #[error("SKIPPED: {0}")]
+    Skipped(String),
+    /// The cluster or the chain did not do what was expected.
+    #[error("{0}")]
+    Failed(String),
+    /// A file, a process or a tool.
+    #[error(transparent)]
+    System(#[from] std::io::Error),
+}
+
+impl Options {
+    /// Checks that these faults can be played.
+    pub fn check(&self) -> Result<(), Error> {
+        if self.faults.iter().filter(|fault| **fault == Fault::Exit).count() > 1 {
+            return Err(Error::Failed("only one validator exits in a run; name `exit` once".to_owned()));
+        }
+        Ok(())
+    }
+
+    /// The command that repeats the run, without the binaries.
+    #[must_use]
+    pub fn command(&self) -> String {
+        let faults: Vec<String> = self.faults.iter().map(Fault::to_string).collect();
+        let balancer = if self.uses_balancer { "" } else { " --no-balancer" };
+        let keyholder = if self.uses_keyholder { " --keyholder" } else { "" };
+        format!("consigner-chaos devnet --faults {} --minutes {}{balancer}{keyholder}", faults.join(","), self.minutes)
+    }
+}
+
+/// Fails if this machine cannot play a run.
+pub async fn check_host() -> Result<(), Error> {
+    namespaces::check_host(&TOOLS).await.map_err(Error::Skipped)?;
+    haproxy()?;
+    lodestar::packages().map(drop)
+}
+
+fn haproxy() -> Result<PathBuf, Error> {
+    find_program("haproxy").ok_or_else(|| Error::Skipped("`haproxy` is not in PATH; install haproxy".to_owned()))
+}
+
+/// Plays a run inside the namespaces that [`namespaces::enter`] made.
+pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
+    namespaces::check_inside().map_err(Error::Failed)?;
+
+    // Without a report the directory is not kept.
+    observe(options, dir).await.inspect_err(|_| print_log_tails(dir))
+}
+
+async fn observe(options: &Options, dir: &Path) -> Result<Report, Error> {
+    let mut site = Site::start(options, dir).await?;
+    let host_load = HostLoad::observe();
+    let sampler = resources::Sampler::start(site.calendar, site.cluster.pids(), site.cluster.data_dirs());
+
+    let mut periods = Vec::new();
+    let failure = play(options, &mut site, &mut periods).await.err();
+
+    // The last period runs to its end, and the chain needs another block to include its attestations.
+    let end = periods.last().map_or(0, |period| period.epochs.end);
+    site.calendar.sleep_until_slot(calendar::first_slot(end) + 2).await;
+
+    site.stop_client().await?;
+    let stalls = host_load.stalls(site.calendar.clock());
+    let exchanges = site.tap.exchanges();
+    let (archived, refusals) = site.archived_rows(&exchanges).await?;
+    let observations = Observations {
+        calendar: site.calendar,
+        periods,
+        failure: failure.map(|error| error.to_string()),
+        chain: site.beacon.read_chain().await?,
+        exchanges,
+        archived,
+        refusals,
+        stalls,
+    };
+    Ok(Report::new(options.command(), &observations, sampler.stop(), dir))
+}
+
+async fn play(options: &Options, site: &mut Site, periods: &mut Vec<Period>) -> Result<(), Error> {
+    let mut epoch = site.first_full_epoch().await?;
+    let end = site.calendar.now() + Duration::from_secs(60 * options.minutes);
+
+    let first_round = options.faults.iter();
+    let later_rounds = options.faults.iter().filter(|fault| **fault != Fault::Exit).cycle();
+    let calendar = site.calendar;
+    for fault in first_round.chain(later_rounds.take_while(|_| calendar.now() < end)) {
+        progress(&format!("epoch {epoch}: {fault}"));
+        let outcome = site.play(*fault, epoch).await;
+
+        let next_epoch = calendar.epoch() + 1;
+        periods.push(Period { fault: *fault, epochs: epoch..next_epoch });
+        outcome?;
+        epoch = next_epoch;
+    }
+    site.wait_for_finality(epoch.saturating_sub(2)).await
+}
+
+fn print_log_tails(dir: &Path) {
+    let files = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    for log in files.filter(|file| file.extension().is_some_and(|extension| extension == "log")) {
+        progress(&fleet::tail(&log));
+    }
+}
+
+#[expect(clippy::print_stderr, reason = "a run takes minutes, and shows where it is")]
+fn progress(line: &str) {
+    eprintln!("{line}");
+}

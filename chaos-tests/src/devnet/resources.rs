@@ -1,0 +1,65 @@
+//! Samples the memory, descriptors and disk that the nodes use, once a slot.
+
+use super::calendar::Calendar;
+use consigner_rules::Slot;
+use serde::Serialize;
+use std::collections::BTreeMap;
+use std::fs;
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use tokio::sync::watch;
+use tokio::task::JoinHandle;
+
+/// What one running node uses, without its keyholder.
+#[derive(Debug, Clone, Copy, Serialize)]
+pub(super) struct Sample {
+    pub slot: Slot,
+    pub node: u64,
+    pub memory_kib: u64,
+    pub descriptors: u64,
+    pub disk_kib: u64,
+}
+
+pub(super) struct Sampler {
+    samples: mpsc::Receiver<Sample>,
+    task: JoinHandle<()>,
+}
+
+impl Sampler {
+    pub fn start(calendar: Calendar, pids: watch::Receiver<BTreeMap<u64, u32>>, dirs: BTreeMap<u64, PathBuf>) -> Self {
+        let (sender, samples) = mpsc::channel();
+        let task = tokio::spawn(async move {
+            loop {
+                calendar.sleep_slots(1).await;
+                let slot = calendar.slot();
+                for sample in pids.borrow().iter().filter_map(|(node, pid)| sample(slot, *node, *pid, &dirs[node])) {
+                    let _run_is_over = sender.send(sample);
+                }
+            }
+        });
+        Self { samples, task }
+    }
+
+    pub fn stop(self) -> Vec<Sample> {
+        self.task.abort();
+        self.samples.try_iter().collect()
+    }
+}
+
+/// `None` if the process has ended.
+fn sample(slot: Slot, node: u64, pid: u32, data_dir: &Path) -> Option<Sample> {
+    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
+    let resident = status.lines().find_map(|line| line.strip_prefix("VmRSS:"))?;
+    let memory_kib = resident.split_whitespace().next()?.parse().ok()?;
+    let descriptors = fs::read_dir(format!("/proc/{pid}/fd")).ok()?.count() as u64;
+    Some(Sample { slot, node, memory_kib, descriptors, disk_kib: allocated_bytes(data_dir) / 1024 })
+}
+
+/// A file that the node removes meanwhile counts as empty.
+fn allocated_bytes(path: &Path) -> u64 {
+    match fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| allocated_bytes(&entry.path())).sum(),
+        Err(_) => fs::metadata(path).map_or(0, |file| file.blocks() * 512),
+    }
+}

@@ -1,0 +1,137 @@
+//! A proxy between the validator clients and the sidecar that records every sign request and its answer.
+
+use crate::oracle::history::Clock;
+use crate::oracle::{Content, Exchange, History, Message, Phase, Reply};
+use bytes::Bytes;
+use consigner_base::error::one_line;
+use consigner_net::{HttpListener, HttpsClient, ListenerLimits, ListenerOptions};
+use consigner_rules::SigningType;
+use http::header::{ACCEPT, CONTENT_TYPE};
+use http::{Request, Response, StatusCode};
+use http_body_util::{BodyExt as _, Full};
+use hyper::body::Incoming;
+use serde_json::Value;
+use std::convert::Infallible;
+use std::io;
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio_util::sync::CancellationToken;
+
+/// The default address of `consigner connect`.
+pub(super) const SIDECAR_URL: &str = "http://127.0.0.1:9900";
+
+/// Far above the sidecar's own.
+const DEADLINE: Duration = Duration::from_secs(20);
+
+const IDLE_CONNECTIONS_MAX: usize = 64;
+
+/// It serves until the program ends.
+pub(super) struct Tap {
+    pub url: String,
+    proxy: Arc<Proxy>,
+}
+
+struct Proxy {
+    client: HttpsClient,
+    history: History,
+}
+
+impl Tap {
+    pub async fn start(clock: Clock) -> io::Result<Self> {
+        let addr = (Ipv4Addr::LOCALHOST, 0).into();
+        let options = ListenerOptions { name: "tap".to_owned(), addr, tls: None, limits: ListenerLimits::default() };
+        let listener = HttpListener::bind(options).await.map_err(io::Error::other)?;
+        let client = HttpsClient::plain(IDLE_CONNECTIONS_MAX).map_err(io::Error::other)?;
+        let proxy = Arc::new(Proxy { client, history: History::new(clock) });
+        let tap = Self { url: format!("http://{}", listener.local_addr()), proxy: proxy.clone() };
+
+        let service = tower::service_fn(move |request| {
+            // A task of its own records the answer even if the client hangs up.
+            let response = tokio::spawn(proxy.clone().forward(request));
+            async { Ok::<_, Infallible>(response.await.unwrap_or_else(|error| bad_gateway(error.to_string()))) }
+        });
+        tokio::spawn(listener.serve(service, CancellationToken::new()));
+        Ok(tap)
+    }
+
+    pub fn exchanges(&self) -> Vec<Exchange> {
+        self.proxy.history.exchanges()
+    }
+
+    pub fn is_answered(&self) -> bool {
+        self.proxy.history.is_answered()
+    }
+
+    /// Whether the sidecar reaches the cluster.
+    pub async fn can_list_keys(&self) -> bool {
+        let url = format!("{SIDECAR_URL}/api/v1/eth2/publicKeys");
+        let response = self.proxy.client.request(http::Method::GET, &url, &[], Bytes::new(), DEADLINE).await;
+        response.is_ok_and(|response| response.status.is_success())
+    }
+}
+
+impl Proxy {
+    async fn forward(self: Arc<Self>, request: Request<Incoming>) -> Response<Full<Bytes>> {
+        let (head, body) = request.into_parts();
+        let body = match body.collect().await {
+            Ok(body) => body.to_bytes(),
+            Err(error) => return bad_gateway(one_line(&error)),
+        };
+
+        let exchange = match head.uri.path().strip_prefix("/api/v1/eth2/sign/").map(|key| message(key, &body)) {
+            Some(Some(message)) => self.history.sending(0, Phase::Storm, &Arc::new(message), false),
+            Some(None) => return bad_gateway("the tap cannot read this sign request".to_owned()),
+            None => None,
+        };
+
+        let url = format!("{SIDECAR_URL}{}", head.uri.path());
+        let header = |name| head.headers.get(&name).cloned().map(|value| (name, value));
+        let headers: Vec<_> = [ACCEPT, CONTENT_TYPE].into_iter().filter_map(header).collect();
+        let (reply, response) = match self.client.request(head.method, &url, &headers, body, DEADLINE).await {
+            Ok(answer) => {
+                // A copy, because the original would keep the connection's whole buffer alive.
+                let body = Bytes::copy_from_slice(&answer.body);
+                let reply = Reply::Answer { status: answer.status.as_u16(), location: None, body };
+                (reply, response(answer.status, answer.body))
+            }
+            Err(error) => (Reply::Lost(one_line(&error)), bad_gateway(one_line(&error))),
+        };
+
+        if let Some(exchange) = exchange {
+            self.history.replied(exchange, reply);
+        }
+        response
+    }
+}
+
+/// Takes the signing root from the client, so that no check depends on the code under test. The body is not kept.
+fn message(key: &str, body: &[u8]) -> Option<Message> {
+    let body: Value = serde_json::from_slice(body).ok()?;
+    let number = |pointer: &str| body.pointer(pointer)?.as_str()?.parse().ok();
+
+    let kind = *SigningType::ALL.iter().find(|kind| body["type"] == kind.name())?;
+    let content = if kind == SigningType::Attestation {
+        let source = number("/attestation/source/epoch")?;
+        Content::Attestation { source, target: number("/attestation/target/epoch")? }
+    } else if kind == SigningType::BlockV2 {
+        Content::Block {
+            slot: number("/beacon_block/block/slot").or_else(|| number("/beacon_block/block_header/slot"))?,
+        }
+    } else {
+        Content::Unslashable { kind }
+    };
+
+    let root = body["signingRoot"].as_str()?.parse().ok()?;
+    Some(Message { validator: key.parse().ok()?, content, root, body: Bytes::new() })
+}
+
+fn response(status: StatusCode, body: Bytes) -> Response<Full<Bytes>> {
+    let mut response = Response::new(Full::new(body));
+    *response.status_mut() = status;
+    response
+}
+
+fn bad_gateway(reason: String) -> Response<Full<Bytes>> {
+    response(StatusCode::BAD_GATEWAY, reason.into())
+}
