@@ -29,16 +29,13 @@ pub(crate) fn held_keys(cluster: &Cluster, keys: &[PublicKey]) -> BTreeSet<Publi
     cluster.read(|state| keys.iter().filter(|key| state.holds(key)).copied().collect())
 }
 
-/// The answer to a failed proposal: 409 for a rejection, else 503 with `advice`, since it may have been committed.
+/// The answer to a failed proposal. It begins with `advice` only if the proposal may have been committed.
 pub(crate) fn commit_failed(advice: &str, error: ProposeError) -> ApiError {
-    if let ProposeError::Rejected(rejection) = error {
-        return rejection.into();
+    if matches!(error, ProposeError::Unavailable(_)) {
+        ApiError::Unavailable(format!("{advice}: {}", consigner_base::error::one_line(&error)))
+    } else {
+        error.into()
     }
-    // Nothing was proposed, so the advice for an unknown outcome does not apply.
-    if matches!(error, ProposeError::NeedsRules { .. }) {
-        return error.into();
-    }
-    ApiError::Unavailable(format!("{advice}: {}", consigner_base::error::one_line(&error)))
 }
 
 /// Waits until every member in contact has applied what was committed so far.
@@ -57,4 +54,22 @@ fn log_unreached(settled: Result<Settlement, impl ToString>, what: &str) -> Resu
         tracing::warn!(nodes = ?unreached, what, "nodes out of contact; they catch up before they serve");
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use consigner_raft::Unavailable;
+
+    #[test]
+    fn only_an_unknown_outcome_gets_the_advice_for_one() {
+        let answer = |error| {
+            let error = commit_failed("may or may not", error);
+            (error.status().as_u16(), error.to_string().contains("may or may not"))
+        };
+
+        assert_eq!(answer(Unavailable { reason: "no quorum".to_owned() }.into()), (503, true));
+        assert_eq!(answer(ProposeError::NeedsRules { needed: 5, current: 4, waiting_for: vec![2] }), (503, false));
+        assert_eq!(answer(ProposeError::TooLarge { bytes: 2, limit: 1 }), (400, false));
+    }
 }

@@ -61,10 +61,10 @@ impl<'a> SignAttempt<'a> {
 
     /// The body was parsed.
     pub(super) fn parsed(&mut self, request: &SignRequest) {
+        self.key = Some(request.public_key);
         self.signing_type = Some(request.signing_type);
         self.moment = request.particulars.moment;
         if let (SigningType::CommitBoost, SignedObject::Other(root)) = (request.signing_type, request.signable.object) {
-            self.key = Some(request.public_key);
             self.commitment = Some(root);
         }
         annotate(|record| trace::parsed(record, request));

@@ -1,6 +1,6 @@
 //! The signer API of Commit-Boost up to version 0.9, for the validators' own keys.
 
-use super::attempt::{SignAttempt, not_admitted};
+use super::attempt::not_admitted;
 use super::steps;
 use crate::admission::Client;
 use crate::app::ListenerState;
@@ -13,7 +13,6 @@ use consigner_raft::Routing;
 use consigner_rules::policy::Operation;
 use consigner_rules::{PublicKey, SignRequest, Signature, SigningType};
 use serde::Serialize;
-use std::slice;
 use std::sync::Arc;
 
 /// What the policy must grant for any of these routes.
@@ -57,18 +56,7 @@ pub(crate) async fn request_signature(
     request: Request,
 ) -> Result<Json<Signature>, ApiError> {
     let client = client.inspect_err(|error| not_admitted(&shared, error))?;
-
-    let mut attempt = SignAttempt::begin(&client, None);
-    let signature = async {
-        let request = steps::read(&client, request, SignRequest::parse_commitment).await?;
-        attempt.parsed(&request);
-        let mut signed = steps::sign(&[request], &client, Routing::Forward, slice::from_mut(&mut attempt)).await;
-        signed.pop().unwrap_or(Err(ApiError::Internal))
-    }
-    .await;
-
-    attempt.answered(signature.as_ref().err());
-    signature.map(Json)
+    steps::sign_one(&client, None, request, SignRequest::parse_commitment, Routing::Forward).await.map(Json)
 }
 
 /// A proxy key would sign for a validator outside of this cluster's policy and audit log.

@@ -3,8 +3,8 @@
 //! The order of answers is fixed: 400 for what does not parse, 404 for an unknown key, 412 for what must not be signed,
 //! and only then a signature. As in Web3Signer, the request's `Content-Type` is ignored.
 
-use super::attempt::{SignAttempt, not_admitted};
-use super::{identifier, steps, trace};
+use super::attempt::not_admitted;
+use super::{identifier, steps};
 use crate::accept::{self, Format};
 use crate::admission::Client;
 use crate::admission::path::OriginalTarget;
@@ -15,10 +15,8 @@ use crate::json::{JSON, TEXT};
 use axum::extract::rejection::PathRejection;
 use axum::extract::{Path, Request, State};
 use axum::response::{IntoResponse as _, Response};
-use consigner_base::trace::annotate;
-use consigner_rules::{SignRequest, Signature};
+use consigner_rules::{Network, SignRequest, Signature};
 use http::header::CONTENT_TYPE;
-use std::slice;
 use std::sync::Arc;
 
 pub(crate) async fn post(
@@ -32,18 +30,10 @@ pub(crate) async fn post(
     let format = accept::signature_format(request.headers());
     let routing = follow::routing(shared.app.follower_requests, request.headers());
     let target = request.extensions().get::<OriginalTarget>().cloned();
-    let mut attempt = SignAttempt::begin(&client, Some(key));
-    let signature = async {
-        let request =
-            steps::read(&client, request, move |body, network| SignRequest::parse(key, body, network)).await?;
-        attempt.parsed(&request);
-        let mut signed = steps::sign(&[request], &client, routing, slice::from_mut(&mut attempt)).await;
-        signed.pop().unwrap_or(Err(ApiError::Internal))
-    }
-    .await;
-    attempt.answered(signature.as_ref().err());
+
+    let parse = move |body: &[u8], network: &Network| SignRequest::parse(key, body, network);
+    let signature = steps::sign_one(&client, Some(key), request, parse, routing).await;
     let signature = signature.map_err(|error| error.for_request(target))?;
-    annotate(trace::signed);
     Ok(answer(&signature, format))
 }
 

@@ -8,11 +8,12 @@ use crate::limits::concurrency::{Slot, label, urgency};
 use crate::metrics;
 use crate::offload::compute;
 use axum::extract::Request;
-use consigner_base::trace::{Kind, Span};
+use consigner_base::trace::{Kind, Span, annotate};
 use consigner_raft::{Admit, Release, Routing};
 use consigner_rules::message::Priority;
-use consigner_rules::{Network, ParseError, SignRequest, Signature};
+use consigner_rules::{Network, ParseError, PublicKey, SignRequest, Signature};
 use futures::future::join_all;
+use std::slice;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -28,6 +29,27 @@ const RELEASE_DEADLINE: Duration = Duration::from_secs(2);
 
 /// The answer for one key.
 pub(super) type Signed = Result<Signature, ApiError>;
+
+/// All steps for a request with one key. `key` is `None` if only the body names it.
+pub(super) async fn sign_one(
+    client: &Client,
+    key: Option<PublicKey>,
+    request: Request,
+    parse: impl FnOnce(&[u8], &Network) -> Result<SignRequest, ParseError> + Send + 'static,
+    routing: Routing,
+) -> Signed {
+    let mut attempt = SignAttempt::begin(client, key);
+    let signature = async {
+        let request = read(client, request, parse).await?;
+        attempt.parsed(&request);
+        let mut signed = sign(&[request], client, routing, slice::from_mut(&mut attempt)).await;
+        signed.pop().unwrap_or(Err(ApiError::Internal))
+    }
+    .await;
+
+    attempt.answered(signature.as_ref().err());
+    signature.inspect(|_| annotate(trace::signed))
+}
 
 /// Reads and parses, in a slot for readers.
 pub(super) async fn read<T: Send + 'static>(
