@@ -27,6 +27,7 @@ pub struct BenchArgs {
     #[arg(default_value_if("compare_postgres", "true", COMPARED_SLOTS))]
     #[arg(default_value_if("compare_keyholder", "true", COMPARED_SLOTS))]
     #[arg(default_value_if("against", ArgPredicate::IsPresent, COMPARED_SLOTS))]
+    #[arg(default_value_if("real_slots", ArgPredicate::IsPresent, COMPARED_SLOTS))]
     slots: u64,
     /// Give every attester a different head: the worst case for the signer
     #[arg(long)]
@@ -51,6 +52,9 @@ pub struct BenchArgs {
     /// Compare with a temporary cluster of another consigner program, such as an earlier release
     #[arg(long, value_name = "PROGRAM", value_parser = program)]
     against: Option<PathBuf>,
+    /// Also run N idle slots and N with duties in real time, 12 s each, and count all CPU time. Makes a comparison
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..=300))]
+    real_slots: Option<u32>,
     /// Print JSON for scripts
     #[arg(long)]
     json: bool,
@@ -62,6 +66,7 @@ const COMPARED_SLOTS: &str = "48";
 const EXAMPLES: &str = "Examples:
   consigner bench --compare-postgres --against ./consigner-old   (starts all it needs; prints a Markdown table)
   consigner bench --compare-keyholder --kills 0   (what a keyholder costs)
+  consigner bench --compare-postgres --real-slots 5   (what a whole slot costs, idle time included)
   consigner dev --dir /tmp/c --validators 10000   (in another terminal, until it prints `ready`)
   consigner bench --dir /tmp/c --validators 10000 --slots 8 --kills 10
 
@@ -90,9 +95,13 @@ async fn measure(args: BenchArgs) -> CommandResult {
         connections: args.connections.into(),
         kills: args.kills,
     };
-    if args.compare_postgres || args.compare_keyholder || args.against.is_some() {
-        let others =
-            Others { postgres: args.compare_postgres, keyholder: args.compare_keyholder, against: args.against };
+    if args.compare_postgres || args.compare_keyholder || args.against.is_some() || args.real_slots.is_some() {
+        let others = Others {
+            postgres: args.compare_postgres,
+            keyholder: args.compare_keyholder,
+            against: args.against,
+            real_slots: args.real_slots,
+        };
         let comparison = compare::run(&options, &others, output::complain).await?;
         if args.json {
             output::json(&comparison);

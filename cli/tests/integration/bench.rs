@@ -79,6 +79,27 @@ fn one_command_compares_with_postgres_and_leaves_nothing() {
 }
 
 #[test]
+#[ignore = "slow"]
+fn a_real_slot_is_counted_once_for_a_cluster_with_the_time_between_its_duties() {
+    let dir = tempfile::tempdir().unwrap();
+    let port = reserve_nodes(1).to_string();
+    let mut dev = start_dev(dir.path(), &["--base-port", &port, "--nodes", "1", "--validators", "32"]);
+    dev.until_ready();
+
+    let bench = ["bench", "--dir", dir.path().to_str().unwrap(), "--slots", "1", "--real-slots", "1", "--json"];
+    let (code, json, progress) = output(&bench);
+
+    assert_eq!(code, 0, "{json}{progress}");
+    let report: Value = serde_json::from_str(&json).unwrap();
+    let [first, others @ ..] = report["comparison"]["columns"].as_array().unwrap().as_slice() else { panic!("{json}") };
+    for figure in ["idle_ratio", "with_duties_ratio"] {
+        assert!(first["real_slot"][figure].as_f64() > Some(0.0), "{first}");
+    }
+    assert_eq!(first["attestation"]["count"], 1, "the figures of the bursts do not include the real slot");
+    assert!(others.iter().all(|column| column.get("real_slot").is_none()), "{json}");
+}
+
+#[test]
 #[ignore = "heavy load"]
 fn a_running_cluster_is_measured_alone_and_beside_another_program() {
     let dir = tempfile::tempdir().unwrap();

@@ -118,6 +118,12 @@ pub fn laps(meters: &mut [Meter]) -> Result<Vec<Duration>> {
     meters.iter_mut().map(Meter::lap).collect()
 }
 
+/// All CPU time that these meters have counted since their start, that of flushing included.
+pub fn total(meters: &mut [Meter]) -> Result<Duration> {
+    laps(meters)?;
+    Ok(meters.iter().map(|meter| meter.counted).sum())
+}
+
 /// The time of this machine's cores since it started, in clock ticks.
 #[derive(Debug, Clone, Copy)]
 pub struct CoreTime {

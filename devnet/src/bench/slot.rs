@@ -1,6 +1,6 @@
 //! Simulates the signing load of mainnet slots.
 
-use super::cpu::{Meter, laps, settle};
+use super::cpu::{Meter, laps, settle, total};
 use super::load::{Burst, Load, Tally};
 use crate::deployment::Deployment;
 use crate::dev::Layout;
@@ -189,6 +189,11 @@ impl Cluster {
         tokio::time::sleep(FLUSH_WAIT).await;
         let nodes = self.node_ids.iter().zip(&mut self.meters).take(self.nodes);
         nodes.map(|(id, meter)| Ok((*id, meter.flushing()?))).collect()
+    }
+
+    /// All CPU time of its nodes and keyholders so far.
+    pub fn cpu_time(&mut self) -> Result<Duration> {
+        total(&mut self.meters)
     }
 
     /// Kills the leader so many times, and returns the gap until the next signature after each.

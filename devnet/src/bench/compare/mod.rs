@@ -4,6 +4,7 @@
 
 #[cfg(feature = "postgres")]
 mod postgres;
+mod real_time;
 mod scratch;
 #[cfg(feature = "postgres")]
 mod server;
@@ -17,6 +18,7 @@ use super::{BenchOptions, cpu};
 use crate::deployment::Deployment;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
+use real_time::SlotCost;
 use rustix::process::Signal;
 use scratch::{Scratch, free_ports, is_in_memory};
 use std::path::{Path, PathBuf};
@@ -53,6 +55,8 @@ pub struct Others {
     pub keyholder: bool,
     /// Another `consigner` program.
     pub against: Option<PathBuf>,
+    /// So many slots are also run in real time, without duties and with them.
+    pub real_slots: Option<u32>,
 }
 
 /// A column of the table, while it is measured.
@@ -61,6 +65,7 @@ struct Side {
     title: String,
     target: Target,
     measured: Measured,
+    slot_cost: Option<SlotCost>,
 }
 
 enum Target {
@@ -72,14 +77,25 @@ enum Target {
 
 impl Side {
     fn new(name: impl Into<String>, title: impl Into<String>, target: Target) -> Self {
-        Self { name: name.into(), title: title.into(), target, measured: Measured::default() }
+        Self { name: name.into(), title: title.into(), target, measured: Measured::default(), slot_cost: None }
+    }
+}
+
+impl Target {
+    /// The number of its cluster, unless it is a database.
+    const fn cluster(&self) -> Option<usize> {
+        match self {
+            Self::Cluster(number, _) => Some(*number),
+            #[cfg(feature = "postgres")]
+            Self::Postgres(_) => None,
+        }
     }
 
-    async fn play(&mut self, clusters: &mut [Cluster]) -> Result<()> {
-        match &mut self.target {
-            Target::Cluster(number, shape) => clusters[*number].play(*shape, &mut self.measured).await,
+    async fn play(&mut self, clusters: &mut [Cluster], measured: &mut Measured) -> Result<()> {
+        match self {
+            Self::Cluster(number, shape) => clusters[*number].play(*shape, measured).await,
             #[cfg(feature = "postgres")]
-            Target::Postgres(database) => database.play(&mut self.measured).await,
+            Self::Postgres(database) => database.play(measured).await,
         }
     }
 }
@@ -125,14 +141,15 @@ async fn compare(options: &BenchOptions, others: &Others, scratch: &mut Scratch,
         clusters.push(setup.cluster(&program, "twin", validators, !clusters[OURS].has_keyholders()).await?);
     }
     let loads = loads(options);
+    let slots = WARM_UP_SLOTS + options.slots + u64::from(others.real_slots.unwrap_or(0));
     for cluster in &clusters {
-        cluster.warm_up((WARM_UP_SLOTS + options.slots).saturating_mul(loads.len() as u64)).await;
+        cluster.warm_up(slots.saturating_mul(loads.len() as u64)).await;
     }
     let mut sides: Vec<Side> = loads.iter().flat_map(|load| load.sides(&clusters)).collect();
     let twins = if others.keyholder { sides.len() } else { 0 };
     if let Some(program) = &others.against {
         let cluster = setup.cluster(program, "against", validators, false).await?;
-        cluster.warm_up(WARM_UP_SLOTS + options.slots).await;
+        cluster.warm_up(slots).await;
         let shape = Shape { distinct_roots: options.distinct_roots, batch: None };
         sides.push(Side::new("against", table::title_of(program), Target::Cluster(clusters.len(), shape)));
         clusters.push(cluster);
@@ -151,6 +168,12 @@ async fn compare(options: &BenchOptions, others: &Others, scratch: &mut Scratch,
     let before = cpu::CoreTime::now();
     let plain_us = take_turns(&mut clusters, &mut sides, options.slots).await?;
     let steal_percent = cpu::CoreTime::now().steal_percent(before);
+
+    if let Some(slots) = others.real_slots {
+        say(&format!("measuring {slots} idle slots and {slots} with duties, in real time"));
+        real_time::measure(&mut clusters, &mut sides, slots).await?;
+    }
+
     let kills = options.kills.unwrap_or(if running.is_some() { 0 } else { KILLS });
     if kills > 0 {
         say(&format!("killing the leader {kills} times"));
@@ -159,7 +182,10 @@ async fn compare(options: &BenchOptions, others: &Others, scratch: &mut Scratch,
 
     let single = BenchOptions { batch: None, ..options.clone() };
     let report = |side: &Side, kills| report::put_together(&single, validators, &side.measured, &plain_us, None, kills);
-    let column = |side: &Side| Column::new(&side.name, &side.title, &report(side, None), &side.measured);
+    let column = |side: &Side| {
+        let column = Column::new(&side.name, &side.title, &report(side, None), &side.measured);
+        column.with_slot_cost(side.slot_cost.as_ref(), report::median(&plain_us))
+    };
     let in_memory = is_in_memory(setup.scratch.path()) || (running.is_some() && is_in_memory(&options.dir));
     let comparison =
         Sides::new(setup.nodes, sides.iter().map(column).collect(), twins, postgres, in_memory, steal_percent);
@@ -216,13 +242,13 @@ async fn take_turns(clusters: &mut [Cluster], sides: &mut [Side], slots: u64) ->
             order.reverse();
         }
         for side in order {
-            side.play(clusters).await?;
+            side.target.play(clusters, &mut side.measured).await?;
         }
         plain_us.extend(cpu::plain_signatures(number));
     }
     for (number, cluster) in clusters.iter_mut().enumerate() {
         let flushes = cluster.flushes().await?;
-        let is_on_it = |side: &&mut Side| matches!(side.target, Target::Cluster(on, _) if on == number);
+        let is_on_it = |side: &&mut Side| side.target.cluster() == Some(number);
         let on_it: Vec<&mut Side> = sides.iter_mut().filter(is_on_it).collect();
         let parts = u32::try_from(on_it.len())?;
         on_it.into_iter().for_each(|side| side.measured.add_flushes(&flushes, parts));

@@ -2,7 +2,7 @@
 
 use super::scratch::Scratch;
 use super::server::Installation;
-use crate::bench::cpu::{Meter, laps, settle};
+use crate::bench::cpu::{Meter, laps, settle, total};
 use crate::bench::load::{Tally, Timed, concurrently};
 use crate::bench::slot::{Measured, SLOTS_PER_ROUND, share};
 use consigner_base::bail;
@@ -62,6 +62,11 @@ impl Database {
     /// The size of the pool.
     pub fn connections(&self) -> usize {
         self.pool.len()
+    }
+
+    /// All CPU time of its servers so far.
+    pub fn cpu_time(&mut self) -> Result<Duration> {
+        total(&mut self.meters)
     }
 
     /// Runs the attestations of the next slot. Any failure ends the comparison.

@@ -1,9 +1,11 @@
 //! The results of a comparison, as Markdown and for scripts.
 
+use super::real_time::SlotCost;
 use crate::bench::report::{Duty, Kills, Report, median};
 use crate::bench::slot::Measured;
 use serde::Serialize;
 use std::path::Path;
+use std::time::Duration;
 
 /// The report of the first column, as the plain benchmark gives it, and the table.
 #[derive(Debug, Clone, PartialEq, Serialize)]
@@ -54,10 +56,19 @@ pub(super) struct Column {
     /// Absent for Postgres, which gets attestations only.
     #[serde(skip_serializing_if = "Option::is_none")]
     block: Option<Duty>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    real_slot: Option<RealSlot>,
     /// Of all duties.
     errors: u64,
     #[serde(skip_serializing_if = "Option::is_none")]
     first_error: Option<String>,
+}
+
+/// All CPU time of a slot of 12 s, in plain signatures.
+#[derive(Debug, Clone, Copy, PartialEq, Serialize)]
+struct RealSlot {
+    idle_ratio: f64,
+    with_duties_ratio: f64,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Serialize)]
@@ -90,12 +101,14 @@ pub(super) struct PostgresSetup {
 /// The label of a row, and its cell in a column.
 type Row = (&'static str, fn(&Column) -> Option<String>);
 
-const ROWS: [Row; 9] = [
+const ROWS: [Row; 11] = [
     ("CPU per attestation, all servers, µs", |column| Some(format!("{:.0}", column.cpu_us_per_attestation))),
     ("in plain BLS signatures", |column| Some(format!("{:.2}", column.attestation_ratio))),
     ("of it in keyholders, µs", |column| Some(format!("{:.0}", column.keyholder_cpu_us_per_attestation?))),
     ("CPU per signature of any duty, µs", |column| Some(format!("{:.0}", column.cpu_us_per_signature?))),
     ("of it in keyholders, µs", |column| Some(format!("{:.0}", column.keyholder_cpu_us_per_signature?))),
+    ("an idle slot of 12 s, in plain BLS signatures", |column| Some(format!("{:.0}", column.real_slot?.idle_ratio))),
+    ("a slot of 12 s with its duties", |column| Some(format!("{:.0}", column.real_slot?.with_duties_ratio))),
     ("attestations per second", |column| Some(format!("{:.0}", column.attestation.as_ref()?.per_second))),
     ("attestation p50/p99, ms", |column| column.attestation.as_ref().map(latencies)),
     ("p99 of the median slot, ms", |column| Some(milliseconds(column.median_slot_p99_us))),
@@ -115,9 +128,23 @@ impl Column {
             keyholder_cpu_us_per_signature: report.keyholder_cpu_us_per_signature,
             attestation_ratio: report.attestation_ratio,
             block: report.duties.get("block").cloned(),
+            real_slot: None,
             errors: report.errors,
             first_error: report.duties.values().find_map(|duty| duty.first_error.clone()),
         }
+    }
+
+    pub(super) fn with_slot_cost(mut self, cost: Option<&SlotCost>, plain_bls_us: f64) -> Self {
+        let Some(cost) = cost else { return self };
+
+        let ratio = |cpu: Duration| cpu.as_secs_f64() * 1e6 / plain_bls_us;
+        self.real_slot = Some(RealSlot { idle_ratio: ratio(cost.idle), with_duties_ratio: ratio(cost.with_duties) });
+
+        for tally in cost.measured.tallies.values() {
+            self.errors += tally.errors;
+            self.first_error = self.first_error.or_else(|| tally.first_error.clone());
+        }
+        self
     }
 
     /// `None` if no validator has attested in so few slots.
