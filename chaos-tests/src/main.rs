@@ -335,6 +335,7 @@ async fn run_devnet(args: Devnet, json: bool) -> Result<ExitCode, Box<dyn std::e
         devnet::check_host().await?;
         return Ok(repeat_in_namespaces().await?);
     };
+    eprintln!("again: {}", options.command());
     let page = args.html.unwrap_or_else(|| "devnet.html".into());
     with_page(Some(page), json, async { Ok(devnet::run(&options, &dir).await?) }).await
 }

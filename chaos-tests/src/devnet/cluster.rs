@@ -24,6 +24,12 @@ pub(super) const NODES: [u64; 3] = [1, 2, 3];
 /// Twice what the manual promises.
 const STOP_MAX: Duration = Duration::from_secs(20);
 
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Leader {
+    pub node: u64,
+    pub term: u64,
+}
+
 pub(super) struct Cluster {
     /// The operator's working directory. `init` writes `cluster` in it.
     dir: PathBuf,
@@ -80,7 +86,7 @@ impl Cluster {
             (format!("keys/{index}.yaml"), format!("type: file-raw\nprivateKey: \"{}\"\n", *secret))
         };
         lay(&self.dir, &(0..VALIDATORS).map(key_file).collect::<Vec<_>>()).map_err(io::Error::other)?;
-        self.operate("keys import --web3signer-config keys --justified-epoch 0").await
+        self.operate("keys import --web3signer-config keys").await
     }
 
     pub fn binary(&self) -> &Path {
@@ -104,12 +110,13 @@ impl Cluster {
         self.consigner("cluster status --dir cluster").args(flags).output().await
     }
 
-    pub async fn leader(&self) -> Result<u64, Error> {
+    pub async fn leader(&self) -> Result<Leader, Error> {
         let output = self.status(&["--json"]).await?;
         let status: Value = serde_json::from_slice(&output.stdout).unwrap_or_default();
 
-        let mut nodes = status["nodes"].as_array().into_iter().flatten();
-        let leader = nodes.find(|node| node["status"]["role"] == "leader").and_then(|node| node["id"].as_u64());
+        let mut nodes = status["nodes"].as_array().into_iter().flatten().map(|node| &node["status"]);
+        let leader = nodes.find(|node| node["role"] == "leader");
+        let leader = leader.and_then(|node| Some(Leader { node: node["id"].as_u64()?, term: node["term"].as_u64()? }));
         leader.ok_or_else(|| Error::Failed(format!("no node leads: {}", String::from_utf8_lossy(&output.stderr))))
     }
 
@@ -142,7 +149,10 @@ impl Cluster {
 
         for (node, mut process) in ending {
             let too_slow = |_| Error::Failed(format!("node {node} still runs {STOP_MAX:?} after {how:?}"));
-            tokio::time::timeout(STOP_MAX, process.wait()).await.map_err(too_slow)??;
+            let status = tokio::time::timeout(STOP_MAX, process.wait()).await.map_err(too_slow)??;
+            if how == Signal::TERM && !status.success() {
+                return Err(Error::Failed(format!("node {node} did not stop cleanly: {status}")));
+            }
         }
         Ok(())
     }

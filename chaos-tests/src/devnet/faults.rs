@@ -1,10 +1,10 @@
 //! What happens to the cluster while the validators perform their duties.
 
+use super::Error;
 use super::calendar::{SLOT, SLOTS_PER_EPOCH, first_slot};
-use super::cluster::NODES;
+use super::cluster::{Leader, NODES};
 use super::lodestar::{BEACON_URL, VALIDATORS};
 use super::site::Site;
-use super::{Error, progress};
 use crate::namespaces::process::run;
 use crate::oracle::Content;
 use clap::ValueEnum as _;
@@ -21,7 +21,7 @@ const EXIT_RUNBOOK: &str = include_str!("../../../docs/runbooks/voluntary-exit.m
 /// How long a leader stays dead or cut off.
 const OUTAGE_SLOTS: u64 = 4;
 
-/// For how many slots two clients must have made rival blocks.
+/// In how many slots two clients must have made rival blocks.
 const CONTESTED_SLOTS_MIN: usize = 2;
 
 /// An event of a run.
@@ -70,14 +70,14 @@ impl Site {
     /// Plays a fault that begins in this epoch, and returns once the cluster has recovered.
     pub async fn play(&mut self, fault: Fault, epoch: Epoch) -> Result<(), Error> {
         self.calendar.sleep_until_slot(first_slot(epoch)).await;
-        let leader = self.cluster.leader().await?;
+        let leader = self.leader().await?;
 
         // The start of a slot is the worst moment: its block is about to be signed.
         self.calendar.sleep_slots(1).await;
         match fault {
             Fault::None => Ok(()),
             Fault::Upgrade => self.upgrade().await,
-            Fault::KillLeader => self.kill(leader).await,
+            Fault::KillLeader => self.kill(leader.node).await,
             Fault::Partition => self.partition(leader).await,
             Fault::TwoClients => self.run_second_client().await,
             Fault::Exit => self.exit(VALIDATORS - 1).await,
@@ -103,11 +103,20 @@ impl Site {
         self.wait_until_healthy().await
     }
 
-    async fn partition(&self, node: u64) -> Result<(), Error> {
-        self.cluster.isolate(node);
+    async fn partition(&self, leader: Leader) -> Result<(), Error> {
+        self.cluster.isolate(leader.node);
         self.calendar.sleep_slots(OUTAGE_SLOTS).await;
         self.cluster.reconnect();
-        self.wait_until_healthy().await
+        self.wait_until_healthy().await?;
+
+        if self.leader().await?.term == leader.term {
+            return Err(Error::Failed("the partition has not caused an election".to_owned()));
+        }
+        Ok(())
+    }
+
+    async fn leader(&self) -> Result<Leader, Error> {
+        self.retry("a leader", async || self.cluster.leader().await).await
     }
 
     async fn wait_until_healthy(&self) -> Result<(), Error> {
@@ -121,9 +130,9 @@ impl Site {
         let has_rivals = async || self.contested_slots(first_slot) >= CONTESTED_SLOTS_MIN;
         self.wait_for("rival blocks of the two clients", has_rivals).await?;
 
-        // A block that the second client has had signed is lost unless it also publishes it.
-        self.calendar.sleep_slots(1).await;
-        tokio::time::sleep(SLOT * 9 / 10).await;
+        // It is killed at the end of a slot, when it has published what it got signed.
+        let end_of_next_slot = self.calendar.start_of(self.calendar.slot() + 2) - SLOT / 10;
+        tokio::time::sleep(end_of_next_slot.saturating_sub(self.calendar.now())).await;
         client.kill().await?;
         Ok(())
     }
@@ -160,22 +169,12 @@ impl Site {
         }
 
         let epoch_of_return = self.calendar.epoch();
-        self.correct_floor().await?;
-        self.wait_for_finality(epoch_of_return).await?;
-        self.wait_until_healthy().await
-    }
-
-    /// "Correct a floor" in docs/OPERATIONS.md: the operator acts when `cluster status` names the command.
-    async fn correct_floor(&self) -> Result<(), Error> {
-        let names_command = async || {
-            self.cluster.status(&[]).await.is_ok_and(|status| {
-                status.status.code() == Some(3) && String::from_utf8_lossy(&status.stdout).contains("--justified-epoch")
-            })
+        let mut is_corrected = false;
+        let has_recovered = async || {
+            is_corrected = is_corrected || self.correct_floor_if_asked().await;
+            self.is_finalized(epoch_of_return).await
         };
-        self.wait_for("`cluster status` to ask for the justified epoch", names_command).await?;
-
-        let resume = format!("cluster resume --justified-epoch {}", self.beacon.checkpoints().await?.justified);
-        progress(&format!("epoch {}: {resume}", self.calendar.epoch()));
-        Ok(self.cluster.operate(&resume).await?)
+        self.wait_for("finality after the power cut", has_recovered).await?;
+        self.wait_until_healthy().await
     }
 }

@@ -7,7 +7,7 @@ use crate::archive::judge::{ArchiveEvidence, rows_match_requests};
 use crate::archive::rows::Row;
 use crate::invariants::{Violation, genuine, s1};
 use crate::oracle::release::releases;
-use crate::oracle::{Content, Evidence, Exchange};
+use crate::oracle::{Content, Evidence, Exchange, Message};
 use consigner_rules::Epoch;
 use serde::Serialize;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,9 +23,15 @@ const INCLUDED: &str = "included";
 /// From the minimal preset.
 const SYNC_COMMITTEE_SEATS: usize = 32;
 
-/// The share of each of [`Tally::duties`] that the chain must include. On a busy machine Lodestar itself is late with
-/// some, and it skips the sync committee's next slot whenever it is late with one.
-const INCLUDED_PERCENT_MIN: [usize; 3] = [80, 80, 40];
+/// The share of blocks and attestations that the chain must include. On a busy machine, Lodestar is late with some.
+const INCLUDED_PERCENT_MIN: usize = 80;
+
+/// Lodestar skips a slot of the sync committee whenever it is late with the one before. So this shows only that the
+/// chain accepts the messages.
+const SYNC_INCLUDED_PERCENT_MIN: usize = 10;
+
+/// Of the signatures that cannot be slashed, one in so many is verified. All of a soak would take minutes.
+const VERIFIED_ONE_IN: usize = 10;
 
 /// Everything that a run has seen.
 pub(super) struct Observations {
@@ -61,6 +67,8 @@ pub(super) struct Tally {
     pub requests: usize,
     /// Requests that got no signature.
     pub unsigned: usize,
+    /// Those of them that got 412.
+    pub refused: usize,
     pub slowest_ms: u128,
 }
 
@@ -91,6 +99,7 @@ impl Sum for Tally {
             sync_messages: sum.sync_messages.plus(tally.sync_messages),
             requests: sum.requests + tally.requests,
             unsigned: sum.unsigned + tally.unsigned,
+            refused: sum.refused + tally.refused,
             slowest_ms: sum.slowest_ms.max(tally.slowest_ms),
         })
     }
@@ -147,6 +156,7 @@ impl Observations {
             },
             requests: requests.len(),
             unsigned: requests.iter().filter(|exchange| !exchange.is_ok()).count(),
+            refused: requests.iter().filter(|exchange| exchange.status() == Some(412)).count(),
             slowest_ms: latencies.max().unwrap_or_default().as_millis(),
         }
     }
@@ -156,11 +166,16 @@ impl Observations {
         violations.extend(self.unserved_requests());
         violations.extend(self.missed_duties());
 
-        // The chain verifies the other signatures.
-        let slashable = self.exchanges.iter().filter(|exchange| exchange.message.content.is_slashable());
-        let exchanges: Vec<Exchange> = slashable.cloned().collect();
-        let evidence = Evidence { releases: releases(&exchanges), exchanges, ..Evidence::default() };
+        let is_verified = |(index, exchange): &(usize, &Exchange)| {
+            exchange.message.content.is_slashable() || index % VERIFIED_ONE_IN == 0
+        };
+        let exchanges: Vec<Exchange> =
+            self.exchanges.iter().enumerate().filter(is_verified).map(|(_, exchange)| exchange.clone()).collect();
+        let mut evidence = Evidence { releases: releases(&exchanges), exchanges, ..Evidence::default() };
         violations.extend(genuine::check(&evidence));
+
+        evidence.exchanges.retain(|exchange| exchange.message.content.is_slashable());
+        evidence.releases.retain(|release| release.content.is_slashable());
         violations.extend(s1::check(&evidence));
 
         violations.extend(rows_match_requests(&ArchiveEvidence {
@@ -181,26 +196,47 @@ impl Observations {
 
     fn is_unserved(&self, exchange: &Exchange) -> bool {
         let epoch = self.epoch_sent(exchange);
-        let Some(period) = self.periods.iter().find(|period| period.epochs.contains(&epoch)) else { return false };
+        let period = self.periods.iter().find(|period| period.epochs.contains(&epoch));
+        // Before the first period, the import has set a floor.
+        let must_sign = period.is_some_and(|period| period.fault != Fault::PowerCut);
 
-        let answered_at = exchange.answered_at().unwrap_or(Duration::MAX);
-        let is_host_stalled =
-            || self.stalls.iter().any(|stall| stall.start < answered_at && exchange.sent_at < stall.end);
         match exchange.status() {
             Some(200) => false,
-            Some(412 | 503) if period.fault == Fault::PowerCut => false,
-            Some(412) => period.fault != Fault::TwoClients,
-            Some(503) => !is_host_stalled(),
+            Some(412) => must_sign && !self.has_signed_rival(&exchange.message),
+            Some(503) => must_sign && !self.has_stalled(exchange.sent_at..exchange.answered_at().unwrap_or_default()),
             _ => true,
         }
     }
 
+    /// Whether the validator got a signature for another message of the same slot or target.
+    fn has_signed_rival(&self, refused: &Message) -> bool {
+        let mut signed = self.exchanges.iter().filter(|exchange| exchange.is_ok()).map(|exchange| &exchange.message);
+        signed.any(|signed| {
+            signed.content.is_rival_of(refused.content)
+                && signed.validator == refused.validator
+                && signed.root != refused.root
+        })
+    }
+
+    fn has_stalled(&self, time: Range<Duration>) -> bool {
+        self.stalls.iter().any(|stall| stall.start < time.end && time.start < stall.end)
+    }
+
     fn missed_duties(&self) -> Vec<Violation> {
-        let with_quorum = self.tallies().into_values().filter(|(fault, _)| *fault != Fault::PowerCut);
-        let total: Tally = with_quorum.map(|(_, tally)| tally).sum();
+        // The start of a second client takes the processor from the first.
+        let is_judged = |epoch: Epoch, fault| {
+            let time = self.calendar.start_of(first_slot(epoch))..self.calendar.start_of(first_slot(epoch + 1));
+            !matches!(fault, Fault::PowerCut | Fault::TwoClients) && !self.has_stalled(time)
+        };
+        let judged = self.tallies().into_iter().filter(|(epoch, (fault, _))| is_judged(*epoch, *fault));
+        let [attestations, blocks, sync_messages] = judged.map(|(_, (_, tally))| tally).sum::<Tally>().duties();
 
         let mut violations = Vec::new();
-        for ((kind, Duties { due, included }), percent_min) in total.duties().into_iter().zip(INCLUDED_PERCENT_MIN) {
+        for ((kind, Duties { due, included }), percent_min) in [
+            (attestations, INCLUDED_PERCENT_MIN),
+            (blocks, INCLUDED_PERCENT_MIN),
+            (sync_messages, SYNC_INCLUDED_PERCENT_MIN),
+        ] {
             if 100 * included < percent_min * due {
                 let what = format!("the chain includes only {included} of {due} {kind}");
                 violations.push(Violation::new(INCLUDED, what, Vec::new()));

@@ -52,7 +52,7 @@ fn a_request_may_go_unsigned_only_where_the_fault_explains_it() {
         (Fault::KillLeader, 200, false),
         (Fault::KillLeader, 503, true),
         (Fault::Partition, 412, true),
-        (Fault::TwoClients, 412, false),
+        (Fault::TwoClients, 412, true),
         (Fault::TwoClients, 503, true),
         (Fault::PowerCut, 412, false),
         (Fault::PowerCut, 503, false),
@@ -61,6 +61,19 @@ fn a_request_may_go_unsigned_only_where_the_fault_explains_it() {
         let observations = observations(fault);
         assert_eq!(observations.is_unserved(&block_request(&observations, status)), is_unserved, "{fault}: {status}");
     }
+}
+
+#[test]
+fn a_refusal_is_right_only_if_a_rival_was_signed() {
+    let mut observations = observations(Fault::TwoClients);
+    let refused = block_request(&observations, 412);
+    let signed = |slot, root| exchange(0, Phase::Storm, block(slot), root, 0, 200);
+
+    observations.exchanges = vec![signed(FIRST_SLOT, 1), signed(FIRST_SLOT - 1, 2)];
+    assert!(observations.is_unserved(&refused), "the same block, and one of another slot");
+
+    observations.exchanges.push(signed(FIRST_SLOT, 2));
+    assert!(!observations.is_unserved(&refused));
 }
 
 #[test]

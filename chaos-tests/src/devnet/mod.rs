@@ -103,7 +103,7 @@ fn haproxy() -> Result<PathBuf, Error> {
 pub async fn run(options: &Options, dir: &Path) -> Result<Report, Error> {
     namespaces::check_inside().map_err(Error::Failed)?;
 
-    // Without a report the directory is not kept.
+    // An error deletes the directory, so the logs are shown now.
     observe(options, dir).await.inspect_err(|_| print_log_tails(dir))
 }
 
@@ -127,7 +127,8 @@ async fn observe(options: &Options, dir: &Path) -> Result<Report, Error> {
         calendar: site.calendar,
         periods,
         failure: failure.map(|error| error.to_string()),
-        chain: site.beacon.read_chain().await?,
+        // A block that has just been finalized is missing while the beacon node moves it.
+        chain: site.retry("the chain", async || site.beacon.read_chain().await).await?,
         exchanges,
         archived,
         refusals,
@@ -143,7 +144,9 @@ async fn play(options: &Options, site: &mut Site, periods: &mut Vec<Period>) -> 
     let first_round = options.faults.iter();
     let later_rounds = options.faults.iter().filter(|fault| **fault != Fault::Exit).cycle();
     let calendar = site.calendar;
-    for fault in first_round.chain(later_rounds.take_while(|_| calendar.now() < end)) {
+    let later_rounds = later_rounds.take_while(|_| calendar.now() < end);
+    // A last epoch without a fault shows that the cluster has recovered.
+    for fault in first_round.chain(later_rounds).chain([&Fault::None]) {
         progress(&format!("epoch {epoch}: {fault}"));
         let outcome = site.play(*fault, epoch).await;
 
@@ -152,7 +155,10 @@ async fn play(options: &Options, site: &mut Site, periods: &mut Vec<Period>) -> 
         outcome?;
         epoch = next_epoch;
     }
-    site.wait_for_finality(epoch.saturating_sub(2)).await
+
+    // The votes of the last epoch finalize the one before it.
+    let last_epoch = epoch - 1;
+    site.wait_for("finality at the end", async || site.is_finalized(last_epoch - 1).await).await
 }
 
 fn print_log_tails(dir: &Path) {

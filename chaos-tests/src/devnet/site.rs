@@ -5,7 +5,7 @@ use super::calendar::{Calendar, SLOT, SLOTS_PER_EPOCH};
 use super::cluster::{Cluster, NODES};
 use super::lodestar::Lodestar;
 use super::tap::Tap;
-use super::{Error, Options, haproxy};
+use super::{Error, Options, haproxy, progress};
 use crate::archive::ConnectionMode;
 use crate::archive::database::Database;
 use crate::archive::rows::Row;
@@ -15,6 +15,7 @@ use crate::oracle::{Content, Exchange};
 use consigner_rules::Epoch;
 use consigner_testkit::process::async_command;
 use std::collections::BTreeSet;
+use std::fmt::Display;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -63,8 +64,8 @@ impl Site {
             client: None,
         };
 
-        site.wait_for("the beacon node", async || site.beacon.genesis_validators_root().await.is_ok()).await?;
-        let validators_root = site.beacon.genesis_validators_root().await?;
+        let validators_root =
+            site.retry("the beacon node", async || site.beacon.genesis_validators_root().await).await?;
         let keyholder = if options.uses_keyholder { "keys: {keyholder: {address: child}}\n" } else { "" };
         site.cluster.configure(calendar.genesis_time, &validators_root, &(site.database.overlay() + keyholder)).await?;
         site.cluster.form(&site.database).await?;
@@ -103,8 +104,30 @@ impl Site {
     pub async fn first_full_epoch(&self) -> Result<Epoch, Error> {
         let is_signed_attestation =
             |exchange: &Exchange| exchange.is_ok() && matches!(exchange.message.content, Content::Attestation { .. });
-        self.wait_for("the first attestation", async || self.tap.exchanges().iter().any(is_signed_attestation)).await?;
+        let attests = async || {
+            // After a slow start, the floor refuses the only justified epoch, which is 0.
+            if self.calendar.epoch() > 1 {
+                self.correct_floor_if_asked().await;
+            }
+            self.tap.exchanges().iter().any(is_signed_attestation)
+        };
+
+        self.wait_for("the first attestation", attests).await?;
         Ok(self.calendar.epoch() + 1)
+    }
+
+    /// Follows "Correct a floor" in docs/OPERATIONS.md if `cluster status` asks for it. Returns whether it did.
+    pub async fn correct_floor_if_asked(&self) -> bool {
+        let Ok(status) = self.cluster.status(&[]).await else { return false };
+        if status.status.code() != Some(3) || !String::from_utf8_lossy(&status.stdout).contains("--justified-epoch") {
+            return false;
+        }
+
+        let Ok(chain) = self.beacon.checkpoints().await else { return false };
+        let resume = format!("cluster resume --justified-epoch {}", chain.justified);
+        let outcome = self.cluster.operate(&resume).await;
+        progress(&outcome.as_ref().map_or_else(ToString::to_string, |()| format!("  {resume}")));
+        outcome.is_ok()
     }
 
     pub async fn stop_client(&mut self) -> Result<(), Error> {
@@ -122,7 +145,7 @@ impl Site {
         let roots: BTreeSet<_> = decisions.map(|exchange| exchange.message.root).collect();
 
         let has_caught_up = async || {
-            let Ok((signed, refused)) = self.database.rows().await else { return true };
+            let Ok((signed, refused)) = self.database.rows().await else { return false };
             roots.is_subset(&signed.iter().chain(&refused).map(|row| row.claim.2).collect())
         };
         // The judge names the rows that never come, and the query below reports an error.
@@ -130,20 +153,29 @@ impl Site {
         self.database.rows().await.map_err(Error::Failed)
     }
 
-    pub async fn wait_for_finality(&self, epoch: Epoch) -> Result<(), Error> {
-        let is_finalized = async || self.beacon.checkpoints().await.is_ok_and(|chain| chain.finalized >= epoch);
-        self.wait_for(&format!("the chain to finalize epoch {epoch}"), is_finalized).await
+    pub async fn is_finalized(&self, epoch: Epoch) -> bool {
+        self.beacon.checkpoints().await.is_ok_and(|chain| chain.finalized >= epoch)
     }
 
     pub async fn wait_for(&self, what: &str, mut holds: impl AsyncFnMut() -> bool) -> Result<(), Error> {
+        self.retry(what, async || holds().await.then_some(()).ok_or("it did not come")).await
+    }
+
+    pub async fn retry<T, E: Display>(
+        &self,
+        what: &str,
+        mut attempt: impl AsyncFnMut() -> Result<T, E>,
+    ) -> Result<T, Error> {
         let deadline = self.calendar.now() + WAIT_MAX;
-        while !holds().await {
-            if self.calendar.now() > deadline {
-                return Err(Error::Failed(format!("waited {WAIT_MAX:?} in vain for {what}")));
+        loop {
+            match attempt().await {
+                Ok(value) => return Ok(value),
+                Err(error) if self.calendar.now() > deadline => {
+                    return Err(Error::Failed(format!("waited {WAIT_MAX:?} for {what}: {error}")));
+                }
+                // The other programs send no events.
+                Err(_) => tokio::time::sleep(POLL).await,
             }
-            // The other programs send no events.
-            tokio::time::sleep(POLL).await;
         }
-        Ok(())
     }
 }

@@ -79,11 +79,14 @@ impl Proxy {
             Err(error) => return bad_gateway(one_line(&error)),
         };
 
-        let exchange = match head.uri.path().strip_prefix("/api/v1/eth2/sign/").map(|key| message(key, &body)) {
-            Some(Some(message)) => self.history.sending(0, Phase::Storm, &Arc::new(message), false),
-            Some(None) => return bad_gateway("the tap cannot read this sign request".to_owned()),
-            None => None,
-        };
+        let mut exchange = None;
+        if let Some(key) = head.uri.path().strip_prefix("/api/v1/eth2/sign/") {
+            let record = |message| self.history.sending(0, Phase::Storm, &Arc::new(message), false);
+            exchange = message(key, &body).and_then(record);
+            if exchange.is_none() {
+                return bad_gateway("the tap cannot record this sign request".to_owned());
+            }
+        }
 
         let url = format!("{SIDECAR_URL}{}", head.uri.path());
         let header = |name| head.headers.get(&name).cloned().map(|value| (name, value));

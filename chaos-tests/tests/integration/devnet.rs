@@ -32,10 +32,10 @@ async fn lodestar_finalizes_its_chain_through_every_fault() {
     assert!(output.status.success(), "{journal}{:#}\n{:#}\n{}", report["violations"], report["faults"], report["kept"]);
 
     let played: Vec<&Value> = report["periods"].as_array().unwrap().iter().map(|period| &period["fault"]).collect();
-    assert_eq!(json!(played), json!(Fault::all()));
+    assert_eq!(json!(played), json!([Fault::all(), vec![Fault::None]].concat()));
 
     // The faults were real.
-    assert!(report["faults"]["two-clients"]["unsigned"].as_u64() > Some(0), "no rival block was refused");
+    assert!(report["faults"]["two-clients"]["refused"].as_u64() > Some(0), "no rival block was refused");
     let blocks = &report["faults"]["power-cut"]["blocks"];
     assert!(blocks["included"].as_u64().unwrap() + 8 <= blocks["due"].as_u64().unwrap(), "{blocks}");
 
