@@ -132,6 +132,10 @@ impl Cluster {
         command.arg("--config").arg(self.dir.join(format!("cluster/node{node}/consigner.yaml")));
         // The machines share a file system, so they cannot all use /var/lib/consigner.
         command.arg("--node-data-dir").arg(machine.join("data"));
+        if self.installed[&node] != self.binary {
+            // `init` writes `@policy` here, which earlier releases take for a name.
+            command.args(["--api-clients", "validator"]);
+        }
 
         let process = spawn(&mut command, &self.dir.join(format!("node{node}.log")))?;
         self.pids.send_modify(|pids| pids.extend(process.id().map(|pid| (node, pid))));
