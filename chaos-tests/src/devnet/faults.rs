@@ -128,7 +128,13 @@ impl Site {
         let mut client = self.lodestar.start_client("second-client", &self.tap.url)?;
 
         let has_rivals = async || self.contested_slots(first_slot) >= CONTESTED_SLOTS_MIN;
-        self.wait_for("rival blocks of the two clients", has_rivals).await?;
+        let rivals = self.wait_for("rival blocks of the two clients", has_rivals);
+        tokio::select! {
+            outcome = rivals => outcome?,
+            status = client.wait() => {
+                return Err(Error::Failed(format!("the second client ended with {}; see second-client.log", status?)));
+            }
+        }
 
         // It is killed at the end of a slot, when it has published what it got signed.
         let end_of_next_slot = self.calendar.start_of(self.calendar.slot() + 2) - SLOT / 10;
