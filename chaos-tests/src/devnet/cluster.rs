@@ -4,10 +4,10 @@ use super::lodestar::{VALIDATORS, network_file};
 use super::{Error, Options};
 use crate::archive::database::Database;
 use crate::cluster::process::signal;
+use crate::fleet::interop_key_files;
 use crate::namespaces::network::{self, Link, Links, Network};
 use crate::namespaces::process::{run, spawn};
 use crate::perimeter::credentials::lay;
-use consigner_keys::development::interop_secret;
 use consigner_testkit::process::async_command;
 use rustix::process::Signal;
 use serde_json::Value;
@@ -81,11 +81,7 @@ impl Cluster {
         }
         self.operate("cluster init --wait 1m").await?;
 
-        let key_file = |index| {
-            let secret = interop_secret(index).expose_hex();
-            (format!("keys/{index}.yaml"), format!("type: file-raw\nprivateKey: \"{}\"\n", *secret))
-        };
-        lay(&self.dir, &(0..VALIDATORS).map(key_file).collect::<Vec<_>>()).map_err(io::Error::other)?;
+        lay(&self.dir, &Vec::from_iter(interop_key_files(VALIDATORS))).map_err(io::Error::other)?;
         self.operate("keys import --web3signer-config keys").await
     }
 

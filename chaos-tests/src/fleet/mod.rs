@@ -241,6 +241,14 @@ impl Fleet {
     }
 }
 
+/// Web3Signer's key files for the first interop validators, each with its path below `keys`.
+pub(crate) fn interop_key_files(count: u64) -> impl Iterator<Item = (String, String)> {
+    (0..count).map(|index| {
+        let secret = consigner_keys::development::interop_secret(index).expose_hex();
+        (format!("keys/{index}.yaml"), format!("type: file-raw\nprivateKey: \"{}\"\n", *secret))
+    })
+}
+
 /// A random cluster id in the configuration's format.
 pub fn new_cluster_id() -> Result<String, getrandom::Error> {
     random_hex::<16>()

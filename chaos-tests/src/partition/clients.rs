@@ -2,6 +2,7 @@
 //!
 //! Their chain has an epoch every second, so that a floor costs seconds and not minutes.
 
+use crate::fleet::interop_key_files;
 use crate::oracle::recorder::Agent;
 use crate::oracle::{Content, Phase, Reply, RequestRecorder};
 use crate::storm::{Chain, Targets};
@@ -43,11 +44,7 @@ pub(super) fn chain_settings() -> String {
 
 /// The network file and the key source.
 pub(super) fn files() -> impl Iterator<Item = (String, String)> {
-    let key = |number| {
-        let secret = interop_secret(number).expose_hex();
-        (format!("keys/{number}.yaml"), format!("type: file-raw\nprivateKey: \"{}\"\n", *secret))
-    };
-    (0..HONEST + ATTACKED).map(key).chain([("network.yaml".to_owned(), NETWORK.to_owned())])
+    interop_key_files(HONEST + ATTACKED).chain([("network.yaml".to_owned(), NETWORK.to_owned())])
 }
 
 fn epoch() -> Epoch {
