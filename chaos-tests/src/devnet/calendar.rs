@@ -64,8 +64,13 @@ impl Calendar {
         self.genesis + Duration::from_secs(slot * SLOT.as_secs())
     }
 
+    pub async fn sleep_until(&self, time: Duration) {
+        // Slots pass by the clock alone, so there is no event to wait for.
+        tokio::time::sleep(time.saturating_sub(self.now())).await;
+    }
+
     pub async fn sleep_until_slot(&self, slot: Slot) {
-        tokio::time::sleep(self.start_of(slot).saturating_sub(self.now())).await;
+        self.sleep_until(self.start_of(slot)).await;
     }
 
     pub async fn sleep_slots(&self, slots: u64) {

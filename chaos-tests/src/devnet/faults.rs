@@ -138,7 +138,7 @@ impl Site {
 
         // It is killed at the end of a slot, when it has published what it got signed.
         let end_of_next_slot = self.calendar.start_of(self.calendar.slot() + 2) - SLOT / 10;
-        tokio::time::sleep(end_of_next_slot.saturating_sub(self.calendar.now())).await;
+        self.calendar.sleep_until(end_of_next_slot).await;
         client.kill().await?;
         Ok(())
     }

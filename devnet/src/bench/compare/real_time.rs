@@ -30,6 +30,7 @@ pub(super) async fn measure(clusters: &mut [Cluster], sides: &mut [Side], slots:
         .collect();
 
     let at_start = cpu_times(clusters, &mut sides)?;
+    // The wait is the measurement: the servers get no requests meanwhile.
     sleep(SLOT * slots).await;
     let after_idling = cpu_times(clusters, &mut sides)?;
 
