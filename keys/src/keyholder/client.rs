@@ -130,6 +130,13 @@ impl Keyholder {
         self.lock().as_ref().err().map(|why| format!("no keyholder: {why}"))
     }
 
+    /// Returns once [`Self::not_ready`] has a reason.
+    pub(crate) async fn until_not_ready(&self) {
+        // A disconnection also signals this channel, and `self` holds its sender.
+        let mut silence = self.silence.subscribe();
+        while self.not_ready().is_none() && silence.changed().await.is_ok() {}
+    }
+
     /// Returns once it is silent, or once it is not.
     pub(crate) async fn until_silent_is(&self, is_silent: bool) {
         // `self` holds the sender, so the channel cannot close.

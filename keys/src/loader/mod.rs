@@ -215,6 +215,22 @@ impl KeyLoader {
         }
     }
 
+    /// Returns once a key of the cluster is closed here, or the keyholder is not ready.
+    pub async fn until_keys_are_missing(&self) {
+        let key_is_closed = async {
+            let mut changed = self.changed.subscribe();
+            while self.status().closed_keys() == 0 && changed.changed().await.is_ok() {}
+        };
+
+        match self.keyring.keyholder() {
+            Some(keyholder) => tokio::select! {
+                () = key_is_closed => {}
+                () = keyholder.until_not_ready() => {}
+            },
+            None => key_is_closed.await,
+        }
+    }
+
     /// Generates a data key with the sealer of this kind, or the one in use, and keeps it open. The status omits it
     /// until the state has it.
     pub async fn generate_data_key(&self, kind: Option<&str>) -> Result<DataKey, KeyLoaderError> {

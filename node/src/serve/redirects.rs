@@ -10,12 +10,11 @@ const INTERVAL: Duration = Duration::from_millis(100);
 
 /// Runs for ever.
 pub(super) async fn report_missing_keys(cluster: Cluster, key_loader: Arc<KeyLoader>) {
-    let mut ticks = tokio::time::interval(INTERVAL);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
-
     let mut lacks_keys = false;
     loop {
-        ticks.tick().await;
+        if !lacks_keys {
+            key_loader.until_keys_are_missing().await;
+        }
 
         // After an import all nodes are opening keys, so that counts only while this one recovers from a fault.
         let status = key_loader.status();
@@ -25,5 +24,8 @@ pub(super) async fn report_missing_keys(cluster: Cluster, key_loader: Arc<KeyLoa
 
         lacks_keys = has_closed_keys || is_keyholder_down;
         cluster.set_lacks_keys(lacks_keys);
+
+        // Keys stop counting as opening after a time, without an event.
+        tokio::time::sleep(INTERVAL).await;
     }
 }

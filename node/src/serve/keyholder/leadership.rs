@@ -15,7 +15,11 @@ const TRANSFER_DEADLINE: Duration = Duration::from_secs(2);
 pub(super) async fn give_way_without_keys(cluster: &Cluster, key_loader: &KeyLoader) {
     let mut looks = 0;
     loop {
+        if looks == 0 {
+            key_loader.until_keys_are_missing().await;
+        }
         tokio::time::sleep(LOOK_EVERY).await;
+
         let is_unfit = cluster.leadership() == Leadership::This && key_loader.not_ready().is_some();
         looks = if is_unfit { looks + 1 } else { 0 };
         if looks < LOOKS {
