@@ -1,6 +1,6 @@
 //! The wall clock, and RFC 3339 dates in UTC.
 
-use std::time::{SystemTime, UNIX_EPOCH};
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
@@ -24,6 +24,19 @@ pub fn now_secs() -> u64 {
 pub fn unix_ms(time: SystemTime) -> u64 {
     let since = time.duration_since(UNIX_EPOCH).unwrap_or_default();
     u64::try_from(since.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The time until the wall clock next shows a multiple of `interval`; at most `interval`.
+///
+/// Periodic tasks that sleep this long wake together. On an idle machine, waking costs more than their work.
+#[must_use]
+pub fn until_next_multiple(interval: Duration) -> Duration {
+    to_next_multiple(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(), interval)
+}
+
+fn to_next_multiple(time: Duration, interval: Duration) -> Duration {
+    let past_nanos = time.as_nanos().checked_rem(interval.as_nanos()).unwrap_or(0);
+    interval.saturating_sub(Duration::from_nanos_u128(past_nanos))
 }
 
 /// `2026-01-31T12:00:00Z`.
@@ -88,6 +101,14 @@ mod tests {
         assert_eq!(format_ms(1_765_362_600_999), "2025-12-10T10:30:00Z");
         assert_eq!(format_secs(-1_i64), "1970-01-01T00:00:00Z");
         assert_eq!(format_secs(u64::MAX), "9999-12-31T23:59:59Z");
+    }
+
+    #[test]
+    fn the_next_multiple_lies_ahead_by_at_most_one_interval() {
+        let interval = Duration::from_millis(150);
+        let wait = |micros| to_next_multiple(Duration::from_micros(micros), interval).as_micros();
+
+        assert_eq!([wait(300_000), wait(300_001), wait(449_999)], [150_000, 149_999, 1]);
     }
 
     #[test]

@@ -32,7 +32,7 @@ pub struct Handles {
     pub(crate) consensus: Consensus,
     pub(crate) proposals: Proposals,
     pub(crate) peers: Peers,
-    pub(crate) liveness: Liveness,
+    pub(crate) liveness: Arc<Liveness>,
     pub(crate) rejoin: Rejoin,
     pub(crate) keyring: KeyringSync,
     pub(crate) floor: DueFloor,

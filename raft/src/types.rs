@@ -28,10 +28,13 @@ pub struct Member {
     pub incarnation: String,
 }
 
+/// Followers redirect clients only within half a lease of a renewal, so one renewal may be lost without a pause.
+pub(crate) const RENEWALS_PER_LEASE: u32 = 5;
+
 /// Raft timers and what follows from them.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Timing {
-    /// Heartbeat interval of the leader.
+    /// Heartbeat interval of the leader while the cluster is not [stable](crate::Cluster::is_stable).
     pub heartbeat: Duration,
     /// Lower bound of the election timeout; for [`Election::Builtin`].
     pub election_min: Duration,
@@ -58,6 +61,12 @@ pub enum Election {
 }
 
 impl Timing {
+    /// How often the lease is renewed between nearby nodes.
+    #[must_use]
+    pub fn renewal_interval(&self) -> Duration {
+        self.lease / RENEWALS_PER_LEASE
+    }
+
     /// How long after a leader's last append a voter refuses other candidates: openraft's lease, its upper election timeout.
     #[must_use]
     pub fn voter_lease(&self) -> Duration {

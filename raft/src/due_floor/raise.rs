@@ -27,6 +27,8 @@ const CHUNK: usize = 1_000;
 pub async fn raise_due_floor(cluster: Cluster) {
     loop {
         tokio::time::sleep(LOOK_EVERY).await;
+        cluster.liveness.stability.until_unstable().await;
+
         let due = cluster.floor.get().filter(|_| cluster.rejoin.guard.is_open());
         let Some(floor) = due else { continue };
         if cluster.has_reached(floor) {

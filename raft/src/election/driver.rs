@@ -10,19 +10,27 @@
 
 use super::messages::{Action, Input, Now, PreVote, RaftView, Settings};
 use crate::consensus::runtime::CALL_TIMEOUT_MAX;
+use crate::types::RENEWALS_PER_LEASE;
 use consigner_base::backoff::Backoff;
 use consigner_safety::quorum::is_quorum;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-/// A loop this late was frozen or starved, so the silence meanwhile says nothing about the leader.
-pub const LATE: Duration = Duration::from_millis(100);
+/// A look that comes this much later than [`Driver::look_interval`] shows that the process was frozen or starved. The
+/// silence meanwhile says nothing about the leader.
+const LATE_BY: Duration = Duration::from_millis(50);
 
 /// Pause between two looks while a leader is missing or in doubt: short against the voters' lease.
 pub const LOOK: Duration = Duration::from_millis(10);
 
-/// Pause between two looks while all is well. They only show that this node runs, so it stays well below [`LATE`].
+/// Pause between two looks while no timeout is near. They only show that this node runs.
 pub const LOOK_AT_EASE: Duration = Duration::from_millis(50);
+
+/// The longest pause in a stable cluster: these looks also notice that it is no longer stable.
+const LOOK_STABLE_MAX: Duration = Duration::from_millis(500);
+
+/// Shortest pause: the runtime's timer counts milliseconds.
+const WAKE_MIN: Duration = Duration::from_millis(1);
 
 /// How many times in a row lateness excuses silence: a machine that is always late must still elect a leader. The
 /// peers' pre-votes prevent a hasty election.
@@ -185,16 +193,21 @@ impl Driver {
         Vec::new()
     }
 
-    /// The deadline of the next step, if it is before the next poll.
-    pub const fn wake(&self) -> Option<Now> {
-        self.wake
+    /// The time until the deadline of the next step, or `longest` if there is none before.
+    pub fn until_wake(&self, now: Now, longest: Duration) -> Duration {
+        self.wake.map_or(longest, |wake| wake.saturating_sub(now).min(longest)).max(WAKE_MIN)
     }
 
-    /// Whether no timeout can expire within [`LOOK_AT_EASE`], so that only an input calls for an earlier look.
+    /// The longest pause between two looks. In a stable cluster they come with the renewals of the lease.
+    pub fn look_interval(&self) -> Duration {
+        if self.view.is_stable { self.renewal_interval().clamp(LOOK_AT_EASE, LOOK_STABLE_MAX) } else { LOOK_AT_EASE }
+    }
+
+    /// Whether no timeout can expire within [`Driver::look_interval`], so that only an input calls for an earlier look.
     pub fn is_at_ease(&self, now: Now) -> bool {
-        let later = now + LOOK_AT_EASE;
+        let later = now + self.look_interval();
         match self.view.quorum_silence {
-            Some(silence) => self.heartbeats && silence + LOOK_AT_EASE < self.settings.silence,
+            Some(silence) => self.heartbeats && silence + self.look_interval() < self.settings.silence,
             None => self.view.leader.is_some() && !self.suspects(later) && !self.has_relapsed(later) && !self.doubts(),
         }
     }
@@ -237,7 +250,7 @@ impl Driver {
     }
 
     fn is_late(&self, now: Now) -> bool {
-        self.looked.is_none_or(|looked| now.saturating_sub(looked) > LATE)
+        self.looked.is_none_or(|looked| now.saturating_sub(looked) > self.look_interval() + LATE_BY)
     }
 
     /// The time from which openraft grants a vote here.
@@ -252,8 +265,9 @@ impl Driver {
 
     fn look(&mut self, now: Now, view: RaftView) -> Vec<Action> {
         let away = now.saturating_sub(self.looked.unwrap_or(now));
+        let is_late = self.looked.is_some() && self.is_late(now);
         self.looked = Some(now);
-        if away > LATE && self.excuses < EXCUSES_MAX {
+        if is_late && self.excuses < EXCUSES_MAX {
             // The silence that this node has witnessed still counts.
             self.excuses += 1;
             self.heard = now.min(self.heard + away);
@@ -334,11 +348,22 @@ impl Driver {
         match self.view.leader {
             Some(_) if self.view.leads => self.lacks_quorum(),
             Some(leader) => {
-                let time_limit = if self.doubts() { self.settings.lease } else { self.settings.silence };
+                let time_limit = if self.doubts() { self.append_gap_max() } else { self.settings.silence };
                 self.gone.contains_key(&leader) || now.saturating_sub(self.heard) > time_limit
             }
             None => now.saturating_sub(self.changed) > self.time_limit || self.is_alone(),
         }
+    }
+
+    /// The longest pause between two appends of a live leader. A nearby one may be stable, and send only renewals.
+    /// Waiting for those delays no failover: if its process has died, a refused connection shows that sooner.
+    fn append_gap_max(&self) -> Duration {
+        let is_near = self.view.pace <= self.settings.lease;
+        if is_near { self.renewal_interval() + self.settings.lease } else { self.settings.lease }
+    }
+
+    fn renewal_interval(&self) -> Duration {
+        self.settings.silence / RENEWALS_PER_LEASE
     }
 
     /// Whether a leader that this node had given up on came back only briefly. Appends that waited for a connection

@@ -240,6 +240,7 @@ fn failing_elections_back_off() {
         lags: false,
         quorum_silence: None,
         pace: Duration::ZERO,
+        is_stable: false,
     };
     let peer = others[1];
     let mut stood = Vec::new();
@@ -356,6 +357,7 @@ fn a_late_loop_excuses_silence_a_few_times_only() {
         lags: false,
         quorum_silence: None,
         pace: Duration::ZERO,
+        is_stable: false,
     };
     let mut asked = None;
     for now in (0..40).map(|step| ms(step * 400)) {
@@ -419,6 +421,7 @@ fn an_append_from_before_the_death_proves_nothing() {
         lags: false,
         quorum_silence: None,
         pace: Duration::ZERO,
+        is_stable: false,
     };
     driver.step(ms(5), Input::Look(view.clone()));
     driver.step(ms(10), Input::Gone(2));

@@ -46,6 +46,8 @@ pub struct RaftView {
     pub quorum_silence: Option<Duration>,
     /// How long the nearest quorum takes to answer, writes to the disk included.
     pub pace: Duration,
+    /// Whether the cluster is [stable](crate::Cluster::is_stable).
+    pub is_stable: bool,
 }
 
 /// Something that happened.

@@ -52,6 +52,8 @@ pub async fn resign_if_unfit(cluster: Cluster) {
     loop {
         // Silence raises no event, so it must be polled.
         tokio::time::sleep(LISTEN_EVERY).await;
+        cluster.liveness.stability.until_unstable().await;
+
         if !cluster.expects_calls() {
             led_since = Instant::now();
         }

@@ -1,20 +1,18 @@
 //! Connects the election driver to openraft, the peers and the clock, and watches who leads.
 
-use super::driver::{LOOK, LOOK_AT_EASE};
+use super::driver::LOOK;
 use super::messages::{Action, Input, Now, PreVote, RaftView};
 use crate::clock;
 use crate::cluster::Cluster;
 use crate::peer::latency::Work;
 use crate::peer::wire::{self, Pong};
 use crate::types::{Election, Leadership, Member};
+use consigner_base::time::until_next_multiple;
 use consigner_storage::log::WalStats;
 use openraft::ServerState;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::Instant;
-
-/// Shortest sleep: the runtime's timer counts milliseconds.
-const WAKE_MIN: Duration = Duration::from_millis(1);
 
 /// Minimum timeout for a pre-vote.
 const ASK_MIN: Duration = Duration::from_millis(60);
@@ -28,7 +26,7 @@ const PROBE_TRY: Duration = Duration::from_millis(40);
 /// Pause between attempts.
 const PROBE_PAUSE: Duration = Duration::from_millis(3);
 
-/// The leader is checked this often even without a change notification.
+/// While the cluster is not stable, the leader is checked this often even without a change notification.
 const LED_LOOK: Duration = Duration::from_millis(100);
 
 impl Cluster {
@@ -90,8 +88,8 @@ impl Cluster {
     fn until_next_look(&self) -> Duration {
         let driver = self.liveness.elections.lock();
         let now = self.liveness.elections.now();
-        let longest = if driver.is_at_ease(now) { LOOK_AT_EASE } else { LOOK };
-        driver.wake().map_or(longest, |wake| wake.saturating_sub(now).clamp(WAKE_MIN, longest))
+        let longest = if driver.is_at_ease(now) { until_next_multiple(driver.look_interval()) } else { LOOK };
+        driver.until_wake(now, longest)
     }
 
     /// Records the mean fsync time since `before` as this node's own write latency.
@@ -106,8 +104,10 @@ impl Cluster {
     }
 
     fn view(&self) -> (RaftView, Option<(u64, Member)>) {
-        // `pace` borrows the metrics too, and the two borrows must not overlap.
+        // These borrow the metrics too, and two borrows must not overlap.
         let pace = self.pace();
+        let is_stable = self.check_stability();
+
         let metrics = self.consensus.raft.metrics();
         let now = metrics.borrow();
         let leads = now.state == ServerState::Leader;
@@ -124,6 +124,7 @@ impl Cluster {
             lags: self.rejoin.guard.lags(self.consensus.wal.last()),
             quorum_silence: leads.then(|| self.liveness.elections.quorum_silence()),
             pace,
+            is_stable,
         };
         let leader = now.current_leader.filter(|_| !leads);
         (view, leader.and_then(|id| Some((id, membership.get_node(&id)?.clone()))))
@@ -257,10 +258,14 @@ impl Cluster {
             }
             // Between the election and the term's first applied entry, every openraft update matters.
             let applies = is_leading && leader.is_none();
+            let next_look = async {
+                tokio::time::sleep(LED_LOOK).await;
+                self.liveness.stability.until_unstable().await;
+            };
             tokio::select! {
                 changed = server.changed() => if changed.is_err() { return },
                 changed = metrics.changed(), if applies => if changed.is_err() { return },
-                () = tokio::time::sleep(LED_LOOK) => {}
+                () = next_look => {}
             }
         }
     }

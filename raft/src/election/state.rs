@@ -110,7 +110,7 @@ impl Elections {
 
     /// Time since a quorum acknowledged an append of this leader. The lease does not show this: openraft may hang on
     /// the disk while voters still name this node as their leader.
-    pub(super) fn quorum_silence(&self) -> Duration {
+    pub fn quorum_silence(&self) -> Duration {
         if self.has_resigned() {
             return Duration::MAX;
         }

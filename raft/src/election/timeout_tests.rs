@@ -181,3 +181,41 @@ fn a_follower_is_at_ease_only_while_no_timeout_is_near() {
     assert!(follower.driver.is_at_ease(follower.now));
     assert!(!follower.driver.is_at_ease(follower.now + LEASE * 2));
 }
+
+#[test]
+fn in_a_stable_cluster_rare_looks_are_not_taken_for_a_frozen_process() {
+    let mut follower = Follower::new();
+    follower.view.is_stable = true;
+    follower.look();
+    follower.hear();
+    let heard = follower.now;
+    assert_eq!(follower.driver.look_interval(), ms(150));
+
+    let mut actions = Vec::new();
+    while actions.is_empty() {
+        follower.now += if follower.driver.is_at_ease(follower.now) { ms(150) } else { LOOK };
+        actions = follower.step(Input::Look(follower.view.clone()));
+    }
+
+    assert_eq!(follower.now, heard + X + LOOK, "the leader is suspected as early as with frequent looks");
+}
+
+#[test]
+fn a_dropped_connection_deposes_a_nearby_leader_only_once_a_renewal_is_overdue() {
+    for (pace, time_limit) in [(ms(2), X / 5 + LEASE), (ms(100), LEASE)] {
+        let mut follower = Follower::new();
+        follower.view.pace = pace;
+        follower.look();
+        follower.hear();
+        let heard = follower.now;
+        follower.step(Input::Dropped(LEADER));
+
+        // The other follower has lost its connection too. Its lower term makes this node the better candidate.
+        let answer = PreVote { agrees: true, term: TERM - 1, last: None, lease_left_us: 0 };
+        while !follower.look().contains(&Action::Elect) {
+            follower.step(Input::Answered { node: 2, asked: follower.now, answer });
+        }
+
+        assert_eq!(follower.now, heard + time_limit + LOOK, "{pace:?}");
+    }
+}

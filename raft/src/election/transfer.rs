@@ -59,6 +59,9 @@ struct TransferGuard<'c>(&'c Cluster);
 impl<'c> TransferGuard<'c> {
     fn take(cluster: &'c Cluster) -> Result<Self, TransferError> {
         let is_taken = cluster.liveness.elections.handing_over.swap(true, Ordering::Relaxed);
+        // Renewals stop now, so the next look must bring the heartbeats back.
+        cluster.liveness.elections.news.notify_one();
+
         if is_taken { Err(TransferError::InProgress) } else { Ok(Self(cluster)) }
     }
 }

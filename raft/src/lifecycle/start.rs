@@ -108,6 +108,7 @@ impl Cluster {
             .context("the file floor-due of the data directory cannot be read")?;
         let guard = PeerGuard::new(me, Arc::clone(&wal), Arc::clone(&shared), incarnations(), Arc::clone(&links.moved));
         let consensus = Consensus { raft, wal, applied: shared };
+        let liveness = Arc::new(Liveness::new(options.node_id, options.timing));
         let cluster = Self(Arc::new(Handles {
             local: LocalNode {
                 version: options.version,
@@ -117,11 +118,11 @@ impl Cluster {
                 describe: options.describe,
                 join_token: options.join_token,
             },
-            proposals: Proposals::start(&consensus, &links, options.time, &options.on_fatal),
+            proposals: Proposals::start(&consensus, &links, Arc::clone(&liveness), options.time, &options.on_fatal),
             consensus,
             peers: Peers { links, guard },
             rejoin,
-            liveness: Liveness::new(options.node_id, options.timing),
+            liveness,
             keyring: KeyringSync::new(options.on_settle, options.on_keyholder_call),
             floor,
             network: same_network,

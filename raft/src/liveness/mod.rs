@@ -2,9 +2,11 @@
 
 pub mod lease;
 pub mod renewal;
+pub mod stability;
 
 use crate::election::state::Elections;
 use crate::liveness::lease::Lease;
+use crate::liveness::stability::Stability;
 use crate::types::{Timing, Unavailable};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
@@ -18,6 +20,7 @@ pub struct Liveness {
     pub timing: Timing,
     pub lease: Lease,
     pub elections: Elections,
+    pub stability: Stability,
     /// See [`crate::Cluster::set_lacks_keys`].
     lacks_keys: AtomicBool,
     /// The same of the leader, from its last answer to a ping.
@@ -31,6 +34,7 @@ impl Liveness {
         Self {
             lease: Lease::new(timing.lease),
             elections,
+            stability: Stability::new(),
             timing,
             lacks_keys: AtomicBool::new(false),
             leader_lacks_keys: AtomicBool::new(false),

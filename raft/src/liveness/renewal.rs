@@ -6,19 +6,17 @@ use crate::consensus::leadership;
 use crate::peer::latency::Work;
 use crate::peer::wire::{self, Pong};
 use crate::types::Leadership;
+use consigner_base::time::until_next_multiple;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 
-/// Pings per lease length.
-const PINGS_PER_LEASE: u32 = 5;
+/// Renewals per lease length where the round trip alone uses up a quarter of the lease.
+const RENEWALS_PER_FAR_LEASE: u32 = 10;
 
-/// As [`PINGS_PER_LEASE`] where the round trip alone uses up a quarter of the lease.
-const PINGS_PER_FAR_LEASE: u32 = 10;
-
-/// As [`PINGS_PER_LEASE`] while the lease is not alive: signatures wait for it, after an election above all.
-const PINGS_PER_DEAD_LEASE: u32 = 50;
+/// Renewals per lease length while the lease is not alive: signatures wait for it, after an election above all.
+const RENEWALS_PER_DEAD_LEASE: u32 = 50;
 
 /// The age, in tenths of the lease, from which a leader also reads the votes. Appends renew it at two tenths unless a
 /// disk holds them up, and redirects end at five.
@@ -51,14 +49,14 @@ pub async fn keep_lease(cluster: Cluster) {
         // A leader without a quorum need not retry as often as a node that waits for a leader.
         let is_urgent = !cluster.liveness.lease.is_alive() && !cluster.liveness.elections.lacks_quorum();
         let is_far = cluster.link_qualities().values().any(|link| link.round_trip > Some(lease / 4));
-        let pings = if is_urgent {
-            PINGS_PER_DEAD_LEASE
+        let pause = if is_urgent {
+            lease / RENEWALS_PER_DEAD_LEASE
         } else if is_far {
-            PINGS_PER_FAR_LEASE
+            lease / RENEWALS_PER_FAR_LEASE
         } else {
-            PINGS_PER_LEASE
+            until_next_multiple(cluster.liveness.timing.renewal_interval())
         };
-        next = Instant::now() + lease / pings;
+        next = Instant::now() + pause;
     }
 }
 

@@ -347,6 +347,12 @@ impl Links {
         seen.values().map(|calls| calls.lease).fold(self.me.lease, Duration::max)
     }
 
+    /// The serving lease that a node named in its last call.
+    pub fn lease_of(&self, node: u64) -> Option<Duration> {
+        let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);
+        seen.get(&node).map(|calls| calls.lease)
+    }
+
     /// Time since a node's last call; `None` if it never called.
     pub fn silence(&self, node: u64) -> Option<Duration> {
         let seen = self.seen.lock().unwrap_or_else(PoisonError::into_inner);

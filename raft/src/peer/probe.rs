@@ -60,6 +60,11 @@ impl Probes {
         Quality { round_trip: answered.get(on_time / 2).copied(), loss_percent }
     }
 
+    /// The round trip of the latest probe of a member; `None` if that got no answer, or there was none.
+    pub fn latest(&self, node: u64) -> Option<Duration> {
+        *self.lock().get(&node)?.front()?
+    }
+
     /// The round trip to one member; zero while it is not known.
     pub fn round_trip(&self, node: u64) -> Duration {
         self.quality(node).round_trip.unwrap_or_default()

@@ -79,6 +79,8 @@ pub async fn lend_tunnels(cluster: Cluster) {
     loop {
         // Silence raises no event, so it must be polled.
         tokio::time::sleep(LOOK).await;
+        cluster.liveness.stability.until_unstable().await;
+
         let links = &cluster.peers.links;
         let Some(tunnel_acceptor) = links.tunnels.tunnel_acceptor.get().filter(|_| cluster.rejoin.guard.is_open())
         else {

@@ -6,6 +6,7 @@
 
 use crate::consensus::raft_types::{Proposal, Raft, TypeConfig};
 use crate::consensus::state_machine::SharedState;
+use crate::liveness::Liveness;
 use crate::peer::latency::{Work, turn};
 use crate::peer::link::Links;
 use crate::peer::wire::Failure;
@@ -108,11 +109,12 @@ impl Batcher {
         raft: Raft,
         shared: Arc<SharedState>,
         links: Arc<Links>,
+        liveness: Arc<Liveness>,
         clock: EntryClock,
         on_fatal: &OnFatal,
     ) -> Self {
         let (batcher, queue) = Self::new();
-        supervise("batcher", on_fatal, Worker { raft, shared, links, clock }.run(queue));
+        supervise("batcher", on_fatal, Worker { raft, shared, links, liveness, clock }.run(queue));
         batcher
     }
 
@@ -222,6 +224,7 @@ struct Worker {
     raft: Raft,
     shared: Arc<SharedState>,
     links: Arc<Links>,
+    liveness: Arc<Liveness>,
     clock: EntryClock,
 }
 
@@ -234,8 +237,11 @@ impl Worker {
 
     fn lacks_quorum(&self) -> bool {
         let metrics = self.raft.metrics();
-        let since = metrics.borrow().millis_since_quorum_ack;
-        since.is_some_and(|millis| Duration::from_millis(millis) > self.links.me().lease + self.turn())
+        let since_replication = metrics.borrow().millis_since_quorum_ack.map(Duration::from_millis);
+
+        // openraft does not count the renewals of the lease, which are all that an idle and stable leader sends.
+        let silence = since_replication.map(|since| since.min(self.liveness.elections.quorum_silence()));
+        silence.is_some_and(|silence| silence > self.links.me().lease + self.turn())
     }
 
     /// How long an entry keeps the next waiting at most.

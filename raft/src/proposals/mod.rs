@@ -14,6 +14,7 @@ pub mod single_flight;
 pub mod trace;
 
 use crate::consensus::Consensus;
+use crate::liveness::Liveness;
 use crate::peer::link::Links;
 use crate::peer::wire::Failure;
 use crate::proposals::batcher::Batcher;
@@ -37,11 +38,17 @@ pub struct Proposals {
 
 impl Proposals {
     /// Starts the batcher and the forwarder.
-    pub fn start(consensus: &Consensus, links: &Arc<Links>, time: TimeSettings, on_fatal: &OnFatal) -> Self {
+    pub fn start(
+        consensus: &Consensus,
+        links: &Arc<Links>,
+        liveness: Arc<Liveness>,
+        time: TimeSettings,
+        on_fatal: &OnFatal,
+    ) -> Self {
         let applied = Arc::clone(&consensus.applied);
         let clock = EntryClock::new(consensus.clone(), Arc::clone(links), time);
         Self {
-            batcher: Batcher::start(consensus.raft.clone(), applied, Arc::clone(links), clock, on_fatal),
+            batcher: Batcher::start(consensus.raft.clone(), applied, Arc::clone(links), liveness, clock, on_fatal),
             forwarder: Forwarder::start(Arc::clone(links), on_fatal),
             barriers: SingleFlight::default(),
             confirmations: SingleFlight::default(),

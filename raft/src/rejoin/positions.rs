@@ -32,7 +32,11 @@ pub async fn note_positions(cluster: Cluster) {
     let mut last_note = 0;
     let mut awaited = None;
     loop {
-        let now = tick.tick().await;
+        tick.tick().await;
+        // No gap is open in a stable cluster.
+        let _is_due = tokio::time::timeout_at(due, cluster.liveness.stability.until_unstable()).await;
+
+        let now = Instant::now();
         if now < due && cluster.open_gap().is_none() {
             continue;
         }

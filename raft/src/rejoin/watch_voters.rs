@@ -35,12 +35,23 @@ pub async fn watch_voters(cluster: Cluster) {
         });
         let voter_states = futures::future::join_all(looks).await.into_iter().collect();
         cluster.rejoin.completeness.look(membership.get_joint_config(), me, asked, &voter_states);
-        tokio::time::sleep(pause.saturating_sub(asked.elapsed())).await;
+
+        if cluster.is_stable() {
+            cluster.liveness.stability.rest(cluster.liveness.timing.renewal_interval() * 2).await;
+        } else {
+            tokio::time::sleep(pause.saturating_sub(asked.elapsed())).await;
+        }
     }
 }
 
 impl Cluster {
     async fn poll_voter(&self, node: u64, member: &Member, least: Duration) -> VoterState {
+        // Leader and follower call each other anyway. `Active` is the safe answer: it proves nothing.
+        let leader = self.consensus.raft.metrics().borrow().current_leader;
+        if self.is_stable() && leader.is_some_and(|leader| leader == node || leader == self.node_id()) {
+            return VoterState::Active;
+        }
+
         // Two polls must fit into the time that this node may go without news.
         let deadline = self.peers.links.latencies.time_limit(node, Work::None, least).min(least * 2);
         let answered: Result<PreVote, _> = self.peers.links.call((node, member), wire::PRE_VOTE, &(), deadline).await;

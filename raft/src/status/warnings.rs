@@ -15,6 +15,9 @@ use tokio::time::Instant;
 
 const PROBE_EVERY: Duration = Duration::from_millis(500);
 
+/// One late probe ends stability, and with it this interval.
+const PROBE_EVERY_WHILE_STABLE: Duration = Duration::from_millis(1_500);
+
 /// Far beyond any usable latency, so that a warning shows the true figure.
 const PROBE_DEADLINE: Duration = Duration::from_secs(3);
 
@@ -89,12 +92,16 @@ impl Cluster {
         let mut logged = BTreeMap::new();
         let mut presence = Presence::default();
         while !self.rejoin.guard.is_expelled() {
+            let next_round = async {
+                tick.tick().await;
+                self.liveness.stability.rest(PROBE_EVERY_WHILE_STABLE).await;
+            };
             tokio::select! {
                 Some(probe) = probes.next() => {
                     self.note_probe(probe, &mut presence);
                     continue;
                 }
-                _ = tick.tick() => {}
+                () = next_round => {}
             }
             let others = self.consensus.members().into_iter().filter(|(node, _)| *node != self.node_id());
             probes.extend(others.map(|(node, member)| self.probe_link(node, member)));

@@ -17,3 +17,4 @@ mod policy;
 mod restore;
 mod rollback;
 mod rules;
+mod stability;

@@ -251,6 +251,7 @@ impl Node {
             lags: self.entry.lags(last),
             quorum_silence: self.leads.then(|| self.obeyed.age()),
             pace: self.pace,
+            is_stable: false,
         }));
     }
 
@@ -265,7 +266,7 @@ impl Node {
         }
 
         let longest = if self.driver.is_at_ease(self.now) { self.look.max(LOOK_AT_EASE) } else { self.look };
-        let pause = self.driver.wake().map_or(longest, |wake| wake.saturating_sub(self.now).clamp(ms(1), longest));
+        let pause = self.driver.until_wake(self.now, longest);
         if self.now + pause < self.next_look {
             self.next_look = self.now + pause;
             self.after(pause, Event::Look(self.next_look));
