@@ -104,6 +104,9 @@ struct Partition {
     /// Play these instead of random faults: `+` combines them, `,` repairs the cluster in between
     #[arg(long, value_name = "FAULT+FAULT,..", value_delimiter = ',', conflicts_with = "minutes")]
     faults: Vec<Episode>,
+    /// Give each node a keyholder process
+    #[arg(long)]
+    keyholder: bool,
     /// Where the page with the plot is written [default: chaos-SEED.html]
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -304,11 +307,11 @@ async fn with_page(
 }
 
 async fn partitioned(args: Partition, json: bool) -> Result<ExitCode, Box<dyn std::error::Error>> {
-    let Partition { seed, minutes, nodes, faults, html, binary, inside } = args;
+    let Partition { seed, minutes, nodes, faults, keyholder, html, binary, inside } = args;
     let seed = seed_or_random(seed)?;
     let binary = binary::absolute(binary.map_or_else(binary::beside, Ok)?)?;
     let nodes = nodes.unwrap_or(if faults.is_empty() && seed % 2 == 0 { 3 } else { 5 });
-    let options = partition::Options { seed, nodes, minutes, faults, binary };
+    let options = partition::Options { seed, nodes, minutes, faults, uses_keyholder: keyholder, binary };
     options.check()?;
     let Some(dir) = inside else {
         partition::check_host(&options).await?;

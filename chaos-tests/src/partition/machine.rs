@@ -1,5 +1,6 @@
 //! One machine of a run: a network namespace, a small disk, a clock, and the node that runs on it.
 
+use super::Options;
 use crate::cluster::process;
 use crate::fleet::disk;
 use crate::namespaces::network::{self, PEER_PORTS};
@@ -42,6 +43,7 @@ pub(super) struct Machine {
     pub is_ruined: bool,
     cluster_id: String,
     binary: PathBuf,
+    uses_keyholder: bool,
     /// The node, or the CRIU that restored it and waits for it.
     child: Option<Child>,
     pid: u32,
@@ -49,7 +51,7 @@ pub(super) struct Machine {
 }
 
 impl Machine {
-    pub async fn new(number: u64, home: &Path, binary: &Path) -> io::Result<Self> {
+    pub async fn new(number: u64, home: &Path, options: &Options) -> io::Result<Self> {
         let dir = home.join(format!("node{number}"));
         fs::create_dir_all(dir.join("disk"))?;
         run(Command::new("mount").args(["-t", "tmpfs", "-o", "size=256m,mode=700", "disk"]).arg(dir.join("disk")))
@@ -65,7 +67,8 @@ impl Machine {
             is_impaired: false,
             is_ruined: false,
             cluster_id: String::new(),
-            binary: binary.to_owned(),
+            binary: options.binary.clone(),
+            uses_keyholder: options.uses_keyholder,
             child: None,
             pid: 0,
             switches,
@@ -125,6 +128,7 @@ impl Machine {
         let url = self.url();
         let peer = self.peer_addr();
         let token = if self.join_token().exists() { ", join-token-file: disk/join-token" } else { "" };
+        let keyholder = if self.uses_keyholder { ", keyholder: {address: child}" } else { "" };
         let config = format!(
             r#"node: {{id: {node}, name: node{number}, data-dir: disk/data}}
 cluster: {{id: "{cluster_id}"{token}}}
@@ -140,7 +144,7 @@ api:
   admins: [dev-admin]
 peer: {{listen: "{peer}", tls: {{cert: peer.pem, key: peer-key.pem, ca: ../certs/peers-ca.pem}}}}
 limits: {{admin: {{per-second: 0}}, failed-credentials: {{free: 0}}}}
-keys: {{sealer: {{local: {{key-file: ../sealing.key}}}}, source: {{key-config-path: ../keys}}}}
+keys: {{sealer: {{local: {{key-file: ../sealing.key}}}}, source: {{key-config-path: ../keys}}{keyholder}}}
 raft: {{snapshot-every: 200}}
 "#,
             chain = super::clients::chain_settings()

@@ -55,6 +55,8 @@ pub struct Options {
     pub minutes: u64,
     /// Episodes to play in place of drawn ones.
     pub faults: Vec<Episode>,
+    /// Whether each node keeps its keys in a keyholder process.
+    pub uses_keyholder: bool,
     /// The `consigner` under test, as an absolute path.
     pub binary: PathBuf,
 }
@@ -95,7 +97,8 @@ impl Options {
         } else {
             format!("faults {}", plan::join(faults, ","))
         };
-        format!("consigner-chaos partition --seed {seed} --nodes {nodes} --{what}")
+        let keyholder = if self.uses_keyholder { " --keyholder" } else { "" };
+        format!("consigner-chaos partition --seed {seed} --nodes {nodes} --{what}{keyholder}")
     }
 
     /// Checks that this cluster size and these faults can be played.

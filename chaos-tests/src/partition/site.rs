@@ -80,7 +80,7 @@ impl Site {
         compiled.map_err(|error| Error::Skipped(format!("the C compiler does not work: {error}")))?;
         let mut machines = Vec::new();
         for number in numbers {
-            machines.push(Machine::new(number, dir, &options.binary).await?);
+            machines.push(Machine::new(number, dir, options).await?);
         }
         let network = Network::new(options.seed, machines.iter().map(|one| (one.number, one.dir.as_path()))).await?;
         if !machines[0].obeys_switches().await? {
