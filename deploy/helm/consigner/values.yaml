@@ -69,6 +69,10 @@ sealer:
     # A Secret with Vault's CA in ca.crt; without it, the image's CAs apply.
     caSecret: ""
 
+# Keeps the keys in a sandboxed child process of each node (docs/KEYHOLDER.md). It needs seccomp, so turn it off on a
+# runtime that lets no process add a filter.
+keyholder: true
+
 # Common names of the certificates that may sign, and of those that may administrate. The Job is the first administrator.
 # Under a policy, a name that you add later also needs `consigner policy apply --grant NAME=validator`, or `=operator`.
 # With config: {api: {clients: ["@policy"]}} the policy alone admits clients, and a change of `clients` restarts no pod.

@@ -32,7 +32,7 @@ VARIANTS = {
         "sealer": {"vaultTransit": VAULT},
         "tls": {"certManager": {"issuers": {"client": {"kind": "ClusterIssuer", "name": "house"}}}},
     },
-    "own Secrets": {"tls": OWN_SECRETS},
+    "own Secrets": {"tls": OWN_SECRETS, "keyholder": False},
     "everything": {
         "sealer": {"use": "aws-kms", "awsKms": KMS, **REQUIRED["sealer"]},
         "memberIds": {"1": 1000002},

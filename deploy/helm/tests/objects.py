@@ -48,6 +48,10 @@ class Chart(unittest.TestCase):
         dashboard = rendered.all("ConfigMap")[f"{NAME}-dashboard"]["data"]["consigner.json"]
         self.assertEqual(json.loads(dashboard), json.loads((DEPLOY / "grafana/consigner.json").read_text()))
 
+    def test_nodes_have_a_keyholder_unless_it_is_turned_off(self):
+        self.assertEqual(Rendered({}).config(0)["keys"]["keyholder"], {"address": "child"})
+        self.assertNotIn("keyholder", Rendered({"keyholder": False}).config(0)["keys"])
+
     def test_config_is_merged_in(self):
         config = Rendered(VARIANTS["everything"]).config(1)
         self.assertEqual(config["node"]["id"], 1000002)

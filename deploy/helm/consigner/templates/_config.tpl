@@ -54,6 +54,10 @@ peer:
 metrics:
   listen: "{{ $values.listenAddress }}:9002"
 keys:
+  {{- if $values.keyholder }}
+  keyholder:
+    address: child
+  {{- end }}
   sealer:
     use: {{ $values.sealer.use | default (include "consigner.sealers" $ | fromJsonArray | first) }}
     {{- with $values.sealer.local }}{{ if .secret }}
