@@ -72,9 +72,9 @@ struct Devnet {
     /// Let the sidecar call the nodes, not HAProxy
     #[arg(long)]
     no_balancer: bool,
-    /// Give each node a keyholder process
+    /// Keep the keys in the nodes' own processes
     #[arg(long)]
-    keyholder: bool,
+    no_keyholder: bool,
     /// Where the page with the plots is written [default: devnet.html]
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
@@ -330,7 +330,7 @@ async fn run_devnet(args: Devnet, json: bool) -> Result<ExitCode, Box<dyn std::e
         faults: args.faults,
         minutes: args.minutes.unwrap_or(0),
         uses_balancer: !args.no_balancer,
-        uses_keyholder: args.keyholder,
+        uses_keyholder: !args.no_keyholder,
     };
     options.check()?;
 

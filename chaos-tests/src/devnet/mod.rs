@@ -83,7 +83,7 @@ impl Options {
     pub fn command(&self) -> String {
         let faults: Vec<String> = self.faults.iter().map(Fault::to_string).collect();
         let balancer = if self.uses_balancer { "" } else { " --no-balancer" };
-        let keyholder = if self.uses_keyholder { " --keyholder" } else { "" };
+        let keyholder = if self.uses_keyholder { "" } else { " --no-keyholder" };
         format!("consigner-chaos devnet --faults {} --minutes {}{balancer}{keyholder}", faults.join(","), self.minutes)
     }
 }

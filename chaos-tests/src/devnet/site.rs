@@ -66,7 +66,7 @@ impl Site {
 
         let validators_root =
             site.retry("the beacon node", async || site.beacon.genesis_validators_root().await).await?;
-        let keyholder = if options.uses_keyholder { "keys: {keyholder: {address: child}}\n" } else { "" };
+        let keyholder = if options.uses_keyholder { "" } else { "keys: {keyholder: {address: null}}\n" };
         site.cluster.configure(calendar.genesis_time, &validators_root, &(site.database.overlay() + keyholder)).await?;
         site.cluster.form(&site.database).await?;
 

@@ -53,7 +53,7 @@ async fn what_cannot_be_played_is_refused_or_skipped_with_the_reason() {
         ("--minutes 121", "0..=120"),
         ("--upgrade-from nowhere", "nowhere is not there"),
         ("--inside .", "leave it out"),
-        ("--keyholder", "SKIPPED: "),
+        ("--no-keyholder", "SKIPPED: "),
     ] {
         // With no tools at all.
         let output = devnet(dir.path()).args(arguments.split(' ')).env("PATH", dir.path()).output().await.unwrap();

@@ -128,6 +128,7 @@ pub(super) fn main(args: &CreateArgs) -> CommandResult {
         allow: allowed(args)?,
         metrics_from: args.metrics_from.clone(),
         sealer: add_sealer(&args.sealer, &mut batch)?,
+        has_keyholder: true,
         days: (!args.requests).then_some(args.days),
         shared_settings: String::new(),
         last_removed_id: 0,

@@ -55,6 +55,9 @@ pub(super) struct Plan {
     /// Who may read metrics from another machine.
     pub metrics_from: Vec<String>,
     pub sealer: Sealer,
+    /// Whether each node keeps its keys in a child process. Directories of earlier releases do not.
+    #[serde(default)]
+    pub has_keyholder: bool,
     /// How long certificates are valid; `None` if the operator's own CA signs them.
     pub days: Option<u16>,
     /// The text of `shared.yaml` from which the nodes' configurations were last derived.

@@ -74,11 +74,13 @@ fn parse(text: &str) -> std::result::Result<Tree, YamlError> {
     Ok(tree)
 }
 
-/// A heading whose lines are commented out must not delete an allowlist or a CA. Only a sealer can be taken away so.
+/// A heading whose lines are commented out must not delete an allowlist or a CA. Only a sealer or the keyholder's address
+/// can be taken away so.
 fn drop_empty_values(tree: &mut Tree, path: &str) {
     let Value::Map(entries) = &mut tree.value else { return };
 
-    entries.retain(|(_, entry)| entry.value != Value::Null || path == "keys.sealer.");
+    let may_be_removed = matches!(path, "keys.sealer." | "keys.keyholder.");
+    entries.retain(|(_, entry)| entry.value != Value::Null || may_be_removed);
     for (name, entry) in entries {
         drop_empty_values(entry, &format!("{path}{name}."));
     }

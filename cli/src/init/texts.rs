@@ -77,7 +77,7 @@ peer:  # for the other nodes
 metrics: {metrics}
 limits: {{identity: {{per-second: 5000, burst: 50000}}}}  # stops a client that runs wild
 keys:
-  sealer: {sealer}
+  sealer: {sealer}{keyholder}
 ",
         cluster_id = quoted(&plan.cluster_id),
         join = if node.joins { ", join-token-file: join-token" } else { "" },
@@ -96,6 +96,8 @@ keys:
         callers = "client-ca: tls/clients-ca.pem, admin-ca: tls/admins-ca.pem".to_owned() + &crl(API_CRL),
         peer_crl = crl(PEER_CRL),
         sealer = sealer(plan),
+        keyholder =
+            optional("  keyholder", plan.has_keyholder.then(|| "{address: child}  # a sandboxed process".to_owned())),
     )
 }
 

@@ -1,6 +1,8 @@
 //! The folders follow `shared.yaml` and the list of nodes.
 
 use super::site::{Site, assert_says};
+use consigner_node::config;
+use consigner_node::config::keyholder::KeyholderAddress;
 use consigner_testkit::need;
 
 const UPDATE: &str = "init update --dir cluster";
@@ -62,14 +64,29 @@ fn a_wrong_setting_is_named_and_changes_nothing() {
 }
 
 #[test]
+fn nodes_have_a_keyholder_until_its_address_is_taken_away() {
+    let site = initialised();
+    let keyholder = || {
+        let settings = config::gather(&site.path("cluster/node1/consigner.yaml"), [], &[]);
+        config::resolve(&settings).unwrap().config.keys.keyholder.map(|keyholder| keyholder.address)
+    };
+    assert_eq!(keyholder(), Some(KeyholderAddress::Child));
+
+    site.write("cluster/shared.yaml", "keys: {keyholder: {address: null}}\n");
+    site.ends(0, UPDATE);
+
+    assert_eq!(keyholder(), None);
+}
+
+#[test]
 fn a_heading_without_lines_deletes_nothing() {
     let site = initialised();
-    site.write("cluster/shared.yaml", "api:\n  ip-allowlist:\n  tls:\n  # crl: []\nlimits:\n");
+    site.write("cluster/shared.yaml", "api:\n  ip-allowlist:\n  tls:\n  # crl: []\nlimits:\nkeys:\n  keyholder:\n");
 
     site.ends(0, UPDATE);
 
     let config = site.read("cluster/node1/consigner.yaml");
-    assert_says(&config, &["admins-ca.pem", "50000"]);
+    assert_says(&config, &["admins-ca.pem", "50000", "child"]);
     assert_eq!(config.matches("10.0.0.0/8").count(), 2, "{config}");
 }
 

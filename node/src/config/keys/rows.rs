@@ -318,7 +318,12 @@ pub(super) const TRACES: &[Key] = &[
 ];
 
 pub(super) const RAFT: &[Key] = &[
-    defaulted("heartbeat", Duration, "50ms", "Interval between the leader's heartbeats, which pause while the cluster is stable; at most a fifth of the lease."),
+    defaulted(
+        "heartbeat",
+        Duration,
+        "50ms",
+        "Interval between the leader's heartbeats, which pause while the cluster is stable; at most a fifth of the lease.",
+    ),
     defaulted("election", Word(&["driver", "builtin"]), "driver", "What starts elections: Consigner or Raft's timers."),
     defaulted("election-min", Duration, "350ms", "Shortest election timeout of Raft's timers."),
     defaulted("election-max", Duration, "400ms", "Longest election timeout of Raft's timers."),
