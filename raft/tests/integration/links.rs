@@ -6,7 +6,7 @@ use consigner_rules::{PublicKey, Root};
 use consigner_testkit::wait::until;
 use std::time::Duration;
 
-async fn lab_with_roads() -> Lab {
+pub async fn lab_with_roads() -> Lab {
     let mut lab = Lab::new(3, 1_000);
     lab.timing = Timing { leader_wait: DEADLINE, ..Timing::default() };
     lab.build_roads().await;
@@ -14,7 +14,7 @@ async fn lab_with_roads() -> Lab {
     lab
 }
 
-async fn all_sign(lab: &Lab, first_target: u64) {
+pub async fn all_sign(lab: &Lab, first_target: u64) {
     for (id, target) in lab.nodes.keys().zip(first_target..) {
         let signed = sign(lab.cluster(*id), &attestation(1, target, 1)).await;
         assert_eq!(signed, Ok(Root([1; 32])), "node {id}");

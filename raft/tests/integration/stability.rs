@@ -1,16 +1,14 @@
 //! A stable cluster sends no heartbeats and few polls. It must still notice every change.
 
-use crate::support::{DEADLINE, Lab, attestation, sign, try_sign};
-use consigner_raft::{Change, Role, Timing};
+use crate::links::{all_sign, lab_with_roads};
+use crate::support::{Lab, attestation, try_sign};
+use consigner_raft::{Change, Role};
 use consigner_rules::Root;
 use consigner_testkit::wait::until;
 use std::time::{Duration, Instant};
 
 async fn stable_lab() -> Lab {
-    let mut lab = Lab::new(3, 1_000);
-    lab.timing = Timing { leader_wait: DEADLINE, ..Timing::default() };
-    lab.build_roads().await;
-    lab.found().await;
+    let lab = lab_with_roads().await;
     until_stable(&lab).await;
     lab
 }
@@ -21,12 +19,6 @@ async fn until_stable(lab: &Lab) {
 
 async fn until_unstable(lab: &Lab) {
     until("no node to be stable", async || !lab.nodes.values().any(|node| node.cluster.is_stable())).await;
-}
-
-async fn all_sign(lab: &Lab, first_target: u64) {
-    for (id, target) in lab.nodes.keys().zip(first_target..) {
-        assert_eq!(sign(lab.cluster(*id), &attestation(1, target, 1)).await, Ok(Root([1; 32])), "node {id}");
-    }
 }
 
 /// Returns once the leader has been stable, and so sent no heartbeat, for two leases.
