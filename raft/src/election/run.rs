@@ -259,6 +259,7 @@ impl Cluster {
             // Between the election and the term's first applied entry, every openraft update matters.
             let applies = is_leading && leader.is_none();
             let next_look = async {
+                // A leader that loses its quorum, hands over or stops changes nothing in openraft's metrics.
                 tokio::time::sleep(LED_LOOK).await;
                 self.liveness.stability.until_unstable().await;
             };

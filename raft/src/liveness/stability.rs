@@ -2,7 +2,7 @@
 //!
 //! An idle node spends nearly all of its CPU time on heartbeats, polls and timers that only matter around a fault. While
 //! the cluster is stable it keeps just the renewals of the lease, which detect faults, and does its remaining periodic
-//! work at the same instants. No timeout changes, and safety does not depend on this.
+//! work at the same instants. The lease stays as it is, and safety does not depend on this.
 
 use crate::clock::Instant;
 use crate::cluster::Cluster;

@@ -36,6 +36,7 @@ pub async fn watch_voters(cluster: Cluster) {
         let voter_states = futures::future::join_all(looks).await.into_iter().collect();
         cluster.rejoin.completeness.look(membership.get_joint_config(), me, asked, &voter_states);
 
+        // What another voter hears raises no event here, so it must be polled.
         if cluster.is_stable() {
             cluster.liveness.stability.rest(cluster.liveness.timing.renewal_interval() * 2).await;
         } else {
