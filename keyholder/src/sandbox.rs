@@ -101,7 +101,10 @@ pub fn confine() -> Result<Confinement> {
     aws_lc_rs::rand::fill(&mut [0]).context("the kernel gives no randomness")?;
     let all_memory_locked = lock_all_memory()?;
     let landlock = landlock().is_ok_and(|status| status != RulesetStatus::NotEnforced);
-    seccomp().context("the keyholder cannot filter its system calls, and needs a kernel that allows seccomp")?;
+    seccomp().context(
+        "the keyholder cannot filter its system calls: allow seccomp on this host, or keep the keys in the node with \
+         `keys: {keyholder: {address: null}}`",
+    )?;
     Ok(Confinement { landlock, all_memory_locked })
 }
 
