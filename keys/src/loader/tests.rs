@@ -167,6 +167,23 @@ async fn a_sealer_that_is_down_is_asked_again_and_disables_nothing() {
     assert_eq!(node.keyring().len(), 2);
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_key_that_cannot_be_opened_wakes_whoever_waits_for_missing_keys() {
+    let lab = lab();
+    let (data_key, keys) = lab.data_key_with(0..1).await;
+    let node = lab.restarted();
+    tokio::spawn(node.clone().run());
+    node.replace(Vec::new(), Vec::new());
+
+    let mut missing = std::pin::pin!(node.until_keys_are_missing());
+    assert!(tokio::time::timeout(LONG, &mut missing).await.is_err(), "no key is missing yet");
+
+    lab.sealer.down.send_replace(true);
+    node.add_data_key(&data_key);
+    node.add(&keys[0], &data_key);
+    tokio::time::timeout(LONG, missing).await.expect("the closed key is noticed");
+}
+
 #[tokio::test]
 async fn a_key_removed_while_it_waits_does_not_come_back() {
     let lab = lab();
