@@ -6,6 +6,7 @@ use crate::cluster::{Cluster, Handles};
 use crate::consensus::Consensus;
 use crate::consensus::log_store::{APPEND_BYTES_MAX, LogStore};
 use crate::consensus::raft_types::Raft;
+use crate::consensus::runtime::with_tick_pause;
 use crate::consensus::state_machine::{MachineParts, SharedState, StateMachine};
 use crate::disk::guard::DiskGuard;
 use crate::disk::recover::{self, Recovered};
@@ -101,14 +102,16 @@ impl Cluster {
             LogStore::new(Arc::clone(&wal), Some(covered)).with_past(Arc::clone(&recovered.past)).with_clocks(clocks);
         let network = Network::new(Arc::clone(&links), Arc::clone(&wal), Arc::clone(&rejoin.acked), log.flushed());
         Phase::Replay.begin(Some(recovered.entries_to_replay()));
-        let raft = Raft::new(options.node_id, config, network, log, machine).await.context("raft could not start")?;
+        let is_stable = watch::Sender::new(false);
+        let raft = with_tick_pause(is_stable.subscribe(), Raft::new(options.node_id, config, network, log, machine));
+        let raft = raft.await.context("raft could not start")?;
         // While the rejoin guard is closed, openraft's own timers must not start an election either.
         raft.runtime_config().elect(rejoin.guard.is_open() && options.timing.election == Election::Builtin);
         let floor = DueFloor::open(recovered.dir.note(FLOOR_DUE), options.floor_at)
             .context("the file floor-due of the data directory cannot be read")?;
         let guard = PeerGuard::new(me, Arc::clone(&wal), Arc::clone(&shared), incarnations(), Arc::clone(&links.moved));
         let consensus = Consensus { raft, wal, applied: shared };
-        let liveness = Arc::new(Liveness::new(options.node_id, options.timing));
+        let liveness = Arc::new(Liveness::new(options.node_id, options.timing, is_stable));
         let cluster = Self(Arc::new(Handles {
             local: LocalNode {
                 version: options.version,

@@ -10,6 +10,7 @@ use crate::liveness::stability::Stability;
 use crate::types::{Timing, Unavailable};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
 /// Pause between two checks of a lease that is not alive; short against an election.
@@ -29,12 +30,12 @@ pub struct Liveness {
 }
 
 impl Liveness {
-    pub fn new(node_id: u64, timing: Timing) -> Self {
+    pub fn new(node_id: u64, timing: Timing, is_stable: watch::Sender<bool>) -> Self {
         let elections = Elections::new(node_id, &timing);
         Self {
             lease: Lease::new(timing.lease),
             elections,
-            stability: Stability::new(),
+            stability: Stability::new(is_stable),
             timing,
             lacks_keys: AtomicBool::new(false),
             leader_lacks_keys: AtomicBool::new(false),

@@ -29,8 +29,9 @@ pub struct Stability {
 }
 
 impl Stability {
-    pub fn new() -> Self {
-        Self { is_stable: watch::Sender::new(false), last_trouble: Mutex::new(Instant::now()) }
+    /// Publishes its judgement on `is_stable`.
+    pub fn new(is_stable: watch::Sender<bool>) -> Self {
+        Self { is_stable, last_trouble: Mutex::new(Instant::now()) }
     }
 
     pub fn is_stable(&self) -> bool {
@@ -68,12 +69,10 @@ impl Cluster {
         self.liveness.stability.is_stable()
     }
 
-    /// Checks the cluster, and switches openraft's heartbeats off while it is stable. The leader's lease renewals are
-    /// appends too, so the voters still hear it.
+    /// Checks whether the cluster is stable. While it is, openraft's tick pauses, and with it the heartbeats. The
+    /// leader's lease renewals are appends too, so the voters still hear it.
     pub(crate) fn check_stability(&self) -> bool {
-        let is_stable = self.liveness.stability.record(self.is_in_order());
-        self.consensus.raft.runtime_config().tick(!is_stable);
-        is_stable
+        self.liveness.stability.record(self.is_in_order())
     }
 
     fn is_in_order(&self) -> bool {
