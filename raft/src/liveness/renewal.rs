@@ -10,6 +10,7 @@ use consigner_base::time::until_next_multiple;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use std::sync::atomic::Ordering;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
 /// Renewals per lease length where the round trip alone uses up a quarter of the lease.
@@ -76,21 +77,27 @@ async fn renew_lease(cluster: &Cluster) {
         Leadership::This if cluster.liveness.elections.lacks_quorum() && !cluster.rejoin.completeness.sees_quorum() => {
         }
         Leadership::This => {
+            let is_renewed = || cluster.liveness.lease.is_renewed_since(sent);
+            let renewed_by_appends = Notify::new();
             let by_appends = async {
                 let confirmed = tokio::time::timeout_at(until, cluster.confirm_commit_index()).await;
                 if let Ok(Ok(index)) = confirmed {
                     cluster.liveness.elections.quorum_acked(sent);
                     renew(cluster.node_id(), index, sent).await;
                 }
+                if is_renewed() {
+                    renewed_by_appends.notify_one();
+                }
             };
             let by_votes = async {
                 // Give the appends a head start: if they renew the lease in time, no vote need be read.
                 let age = cluster.liveness.lease.silence();
                 if cluster.liveness.lease.is_alive() {
-                    tokio::time::sleep((lease * VOTES_FROM_TENTHS / 10).saturating_sub(age)).await;
+                    let head_start = (lease * VOTES_FROM_TENTHS / 10).saturating_sub(age);
+                    let _timed_out = tokio::time::timeout(head_start, renewed_by_appends.notified()).await;
                 }
 
-                if !cluster.liveness.lease.is_renewed_since(sent)
+                if !is_renewed()
                     && !cluster.liveness.elections.lacks_quorum()
                     && let Ok(Some(index)) = tokio::time::timeout_at(until, cluster.confirm_by_votes()).await
                 {
