@@ -1,8 +1,9 @@
-//! The wall clock, and RFC 3339 dates in UTC.
+//! The wall clock, timers that follow it, and RFC 3339 dates in UTC.
 
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
+use tokio::time::Instant;
 
 /// The last millisecond of the year 9999; RFC 3339 has no later one.
 const LATEST_MS: u64 = 253_402_300_799_999;
@@ -31,7 +32,38 @@ pub fn unix_ms(time: SystemTime) -> u64 {
 /// Periodic tasks that sleep this long wake together. On an idle machine, waking costs more than their work.
 #[must_use]
 pub fn until_next_multiple(interval: Duration) -> Duration {
-    to_next_multiple(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default(), interval)
+    to_next_multiple(since_1970(), interval)
+}
+
+/// The timer of a periodic task. It ticks at once, and then when the wall clock shows a multiple of its period, so that
+/// all such tasks wake together. Ticks are at least half a period apart, also after a late one.
+#[derive(Debug)]
+pub struct Ticker {
+    period: Duration,
+    next: Instant,
+}
+
+impl Ticker {
+    /// A ticker whose first tick is due.
+    #[must_use]
+    pub fn new(period: Duration) -> Self {
+        Self { period, next: Instant::now() }
+    }
+
+    /// Waits for the next tick. Cancelling the wait loses no tick.
+    pub async fn tick(&mut self) {
+        tokio::time::sleep_until(self.next).await;
+        self.next = Instant::now() + to_next_tick(since_1970(), self.period);
+    }
+}
+
+fn since_1970() -> Duration {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default()
+}
+
+fn to_next_tick(time: Duration, period: Duration) -> Duration {
+    let shortest = period / 2;
+    shortest + to_next_multiple(time + shortest, period)
 }
 
 fn to_next_multiple(time: Duration, interval: Duration) -> Duration {
@@ -109,6 +141,15 @@ mod tests {
         let wait = |micros| to_next_multiple(Duration::from_micros(micros), interval).as_micros();
 
         assert_eq!([wait(300_000), wait(300_001), wait(449_999)], [150_000, 149_999, 1]);
+    }
+
+    #[test]
+    fn a_late_tick_returns_to_the_multiples_without_hurrying() {
+        let period = Duration::from_millis(500);
+        let next_tick = |millis| u128::from(millis) + to_next_tick(Duration::from_millis(millis), period).as_millis();
+
+        assert_eq!([1_000, 1_001, 1_249].map(next_tick), [1_500; 3]);
+        assert_eq!([1_250, 1_499].map(next_tick), [2_000; 2]);
     }
 
     #[test]

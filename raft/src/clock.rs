@@ -3,7 +3,6 @@
 use consigner_safety::clock::Moment;
 use rustix::time::{ClockId, clock_gettime};
 use std::time::Duration;
-use tokio::time::{Interval, MissedTickBehavior};
 
 // There is no default for other systems: whether a clock counts suspend must be looked up for each one. On macOS
 // `CLOCK_MONOTONIC` does, unlike on Linux.
@@ -57,13 +56,6 @@ fn read(clock: ClockId) -> Duration {
     }
     let now = clock_gettime(clock);
     Duration::new(u64::try_from(now.tv_sec).unwrap_or(0), u32::try_from(now.tv_nsec).unwrap_or(0))
-}
-
-/// Ticks at once and then every `period`; a late tick delays the following ones.
-pub fn ticker(period: Duration) -> Interval {
-    let mut ticker = tokio::time::interval(period);
-    ticker.set_missed_tick_behavior(MissedTickBehavior::Delay);
-    ticker
 }
 
 /// The monotonic clock.

@@ -4,7 +4,7 @@
 use crate::app::{App, NodeReadiness};
 use crate::audit::{Actor, Auditor, Event, Operation, Outcome};
 use crate::health::check_ready;
-use consigner_base::time::now_ms;
+use consigner_base::time::{Ticker, now_ms};
 use consigner_raft::Leadership;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,17 +27,18 @@ const FROZEN: &str = "the process did not run, or its clock jumped";
 /// Runs until it is dropped.
 pub async fn record_availability(app: Arc<App>, node_ready: NodeReadiness) {
     let mut recorder = Recorder::start(app.audit.clone(), app.cluster.node_id(), now_ms());
+    let mut tick = Ticker::new(CHECK_INTERVAL);
 
     loop {
+        // Readiness also ends with time alone, as when a certificate expires, and a late tick shows a frozen process.
+        tick.tick().await;
+
         let leader = match app.cluster.leadership() {
             Leadership::This => Some(app.cluster.node_id()),
             Leadership::Other { id, .. } => Some(id),
             Leadership::Unknown => None,
         };
         recorder.check(check_ready(&app, &node_ready), leader, now_ms());
-
-        // Readiness also ends with time alone, as when a certificate expires, and a late tick shows a frozen process.
-        tokio::time::sleep(CHECK_INTERVAL).await;
     }
 }
 

@@ -2,6 +2,7 @@
 
 use super::{Answer, DataKeySecret, Identity, Recipient, Refusal, Reply, Request, SignRequest, Status, frame};
 use crate::keyring::{QUEUE_DEFAULT, SignPriority};
+use consigner_base::time::Ticker;
 use consigner_rules::primitives::ClusterId;
 use consigner_rules::{PublicKey, Root, SignPermit, Signature};
 use std::collections::HashMap;
@@ -253,14 +254,16 @@ impl Keyholder {
 
     /// Measures its silence.
     async fn watch(&self) -> Infallible {
+        let mut tick = Ticker::new(STATUS_EVERY);
         loop {
+            tick.tick().await;
+
             let mut asked = pin!(async { self.note_status(self.send(Request::Status).await) });
             while tokio::time::timeout(STATUS_EVERY, &mut asked).await.is_err() {
                 self.silence.send_modify(|periods| *periods = periods.saturating_add(1));
             }
 
             self.silence.send_if_modified(|periods| std::mem::take(periods) > 0);
-            tokio::time::sleep(STATUS_EVERY).await;
         }
     }
 

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use consigner_base::error::{Error, one_line};
-use consigner_base::time::now_secs;
+use consigner_base::time::{Ticker, now_secs};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
@@ -93,8 +93,7 @@ impl TlsWatcher {
 
     /// Polls the files and their expiry dates until cancelled.
     pub async fn run(self: Arc<Self>, until: CancellationToken) {
-        let mut ticks = tokio::time::interval(TLS_POLL_INTERVAL);
-        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+        let mut ticks = Ticker::new(TLS_POLL_INTERVAL);
         while until.run_until_cancelled(ticks.tick()).await.is_some() {
             self.clone().check_all(false).await;
         }

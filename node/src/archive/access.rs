@@ -6,7 +6,7 @@ use super::status::SharedStatus;
 use crate::config::PostgresConfig;
 use consigner_api::wire::{BackfillReport, ExporterStatus};
 use consigner_api::{ArchiveAccess, ArchiveAccessError, ArchiveCall};
-use consigner_base::time::now_ms;
+use consigner_base::time::{Ticker, now_ms};
 use consigner_raft::{Cluster, Recorded};
 use consigner_rules::archive::{ArchiveCursor, ArchiveRow};
 use consigner_rules::{Epoch, HistoryImport, PublicKey, Slot};
@@ -90,7 +90,10 @@ async fn supervise(exporter: Exporter) {
 
 /// Runs on every node, leader or not.
 async fn measure_lag(status: Arc<SharedStatus>, cluster: Cluster) {
+    let mut tick = Ticker::new(LAG_INTERVAL);
     loop {
+        tick.tick().await;
+
         let cursor = cluster.archive_cursor().map_or(0, |cursor| cursor.index);
         if let Ok(oldest) = read_outbox(&cluster, move |cluster| cluster.recorded_after(cursor, 1)).await {
             let (entries, seconds) = oldest.first().map_or((0, 0), |oldest| {
@@ -100,7 +103,6 @@ async fn measure_lag(status: Arc<SharedStatus>, cluster: Cluster) {
             });
             status.lag(cursor, entries, seconds);
         }
-        tokio::time::sleep(LAG_INTERVAL).await;
     }
 }
 

@@ -11,7 +11,7 @@ use super::writer::Writer;
 use consigner_api::ArchiveAccessError;
 use consigner_api::wire::BackfillReport;
 use consigner_base::backoff::{Backoff, jitter};
-use consigner_base::time::now_ms;
+use consigner_base::time::{now_ms, until_next_multiple};
 use consigner_raft::{Cluster, Leadership};
 use consigner_storage::archive::{ArchiveDb, ArchiveError, ErrorKind};
 use std::sync::Arc;
@@ -133,7 +133,7 @@ async fn sleep(cluster: &Cluster, requests: &mpsc::Receiver<BackfillRequest>, ti
     let end = Instant::now() + time;
     let led = leads(cluster);
     while Instant::now() < end && requests.is_empty() && leads(cluster) == led {
-        tokio::time::sleep_until(end.min(Instant::now() + LEADER_POLL)).await;
+        tokio::time::sleep_until(end.min(Instant::now() + until_next_multiple(LEADER_POLL))).await;
     }
 }
 

@@ -6,12 +6,11 @@ use super::repair::above;
 use super::{OutboxLevel, OutboxMode, OutboxStatus, OutboxTaskError, on_disk};
 use crate::cluster::Cluster;
 use consigner_base::error::one_line;
-use consigner_base::time::now_ms;
+use consigner_base::time::{Ticker, now_ms};
 use consigner_rules::archive::ArchiveCursor;
 use consigner_storage::outbox::{Retention, Size, SpillLimits};
 use consigner_storage::{Outbox, OutboxError};
 use std::time::{Duration, Instant};
-use tokio::time::MissedTickBehavior;
 
 /// The cursor moves every second or two, and a few hundred rows arrive per second.
 const KEEP_EVERY: Duration = Duration::from_secs(1);
@@ -26,8 +25,7 @@ const SETTLE: Duration = Duration::from_secs(15 * 60);
 impl Cluster {
     /// Runs the housekeeping until the node stops.
     pub(crate) async fn keep_outbox(self) {
-        let mut tick = tokio::time::interval(KEEP_EVERY);
-        tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
+        let mut tick = Ticker::new(KEEP_EVERY);
         let mut settled = Settled::new(Instant::now());
         loop {
             tick.tick().await;

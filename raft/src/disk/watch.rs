@@ -1,11 +1,11 @@
 //! Measures the disk every second, acts on its level, and limits the bytes of the log.
 
-use crate::clock;
 use crate::cluster::Cluster;
 use crate::disk::guard::{DiskLevel, DiskStatus, MARGIN};
 use crate::election::transfer::TransferError;
 use crate::status::telemetry::gauge;
 use crate::types::{Leadership, Unavailable};
+use consigner_base::time::Ticker;
 use consigner_storage::{DataUse, DiskSpace, data_use};
 use std::io;
 use std::sync::Arc;
@@ -41,7 +41,7 @@ impl Cluster {
 
     /// Measures the disk and acts on the result. Runs until it is cancelled.
     pub(crate) async fn watch_disk(self) {
-        let mut tick = clock::ticker(LOOK_EVERY);
+        let mut tick = Ticker::new(LOOK_EVERY);
         let mut looks = 0_u32;
         let mut bound = LogBound::default();
         loop {

@@ -1,9 +1,9 @@
 //! Moves leadership to the node that the operator prefers, or else to the one with the nearest quorum, because every
 //! signature waits for the leader's quorum.
 
-use crate::clock;
 use crate::cluster::Cluster;
 use crate::types::{Leadership, NodeStatus};
+use consigner_base::time::Ticker;
 use consigner_safety::quorum::{distance, is_quorum};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
@@ -65,7 +65,7 @@ fn better_leader(me: u64, said: &BTreeMap<u64, NodeStatus>) -> Option<u64> {
 
 /// Moves leadership to a better node while this node leads. Runs until it is cancelled.
 pub async fn place_leader(cluster: Cluster) {
-    let mut tick = clock::ticker(LOOK_EVERY);
+    let mut tick = Ticker::new(LOOK_EVERY);
     let mut found = (None, 0);
     loop {
         tick.tick().await;

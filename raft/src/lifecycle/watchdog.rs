@@ -3,6 +3,7 @@
 use crate::cluster::Cluster;
 use crate::consensus::log_store::APPEND_BYTES_MAX;
 use crate::types::{NodeStatus, Role};
+use consigner_base::time::Ticker;
 use std::time::Duration;
 use tokio::time::Instant;
 
@@ -15,6 +16,7 @@ const STUCK_MAX: Duration = Duration::from_secs(10);
 
 pub async fn publish_metrics(cluster: Cluster) {
     let mut stuck = StallDetector::default();
+    let mut tick = Ticker::new(PUBLISH_EVERY);
     loop {
         let status = cluster.status();
         crate::status::telemetry::publish(&status, &cluster.consensus.wal.stats());
@@ -29,7 +31,7 @@ pub async fn publish_metrics(cluster: Cluster) {
         let elected = metrics.wait_for(|now| (now.current_term, now.current_leader) != (status.term, status.leader));
         tokio::select! {
             Ok(_) = elected => {}
-            () = tokio::time::sleep(PUBLISH_EVERY) => {}
+            () = tick.tick() => {}
         }
     }
 }

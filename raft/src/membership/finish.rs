@@ -3,6 +3,7 @@
 use super::MembershipError;
 use crate::cluster::Cluster;
 use crate::membership::view::MembersView;
+use consigner_base::time::Ticker;
 use openraft::ChangeMembers;
 use std::time::Duration;
 
@@ -42,12 +43,12 @@ impl Cluster {
 
 /// Finishes interrupted changes whenever no other change is running on this node.
 pub(crate) async fn finish_joint_changes(cluster: Cluster) {
-    let mut tick = tokio::time::interval(LOOK_EVERY);
+    let mut tick = Ticker::new(LOOK_EVERY);
     let mut leader = cluster.liveness.elections.watch_leader();
     loop {
         // A member's new address is committed at once: the next member may be stopped as soon as this one is ready.
         tokio::select! {
-            _ = tick.tick() => {}
+            () = tick.tick() => {}
             () = cluster.peers.links.moved.news.notified() => {}
             Ok(()) = leader.changed() => {}
         }

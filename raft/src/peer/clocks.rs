@@ -1,10 +1,10 @@
 //! The time that nodes tell each other with every call and every answer.
 
-use crate::clock::{millis, since_boot, ticker};
+use crate::clock::{millis, since_boot};
 use crate::consensus::raft_types::Vote;
 use crate::peer::headers::value;
 use crate::peer::wire;
-use consigner_base::time::now_ms;
+use consigner_base::time::{Ticker, now_ms};
 use consigner_rules::codec;
 use consigner_safety::clock::clocks_agree;
 use consigner_safety::lineage::must_believe;
@@ -57,7 +57,7 @@ impl Clocks {
 
     /// Shows the witness that this process runs, also while it sends nothing. Runs until it is cancelled.
     pub async fn keep_awake(self: Arc<Self>) {
-        let mut ticker = ticker(Duration::from_millis(PAUSE_MAX_MS / 8));
+        let mut ticker = Ticker::new(Duration::from_millis(PAUSE_MAX_MS / 8));
         loop {
             ticker.tick().await;
             self.own_report();

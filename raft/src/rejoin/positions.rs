@@ -3,10 +3,10 @@
 //! Under the gap rule these entries are also the pulse of an idle cluster. Without it, an idle cluster writes nothing.
 
 use super::acked;
-use crate::clock;
 use crate::cluster::Cluster;
 use crate::types::Leadership;
 use consigner_base::error::one_line;
+use consigner_base::time::Ticker;
 use consigner_rules::Command;
 use consigner_rules::command::NodePosition;
 use std::collections::BTreeMap;
@@ -27,7 +27,7 @@ type Positions = BTreeMap<u64, NodePosition>;
 /// Records positions while this node leads. Runs until it is cancelled.
 pub async fn note_positions(cluster: Cluster) {
     let needed = Command::NotePositions(Positions::new()).rules_needed();
-    let mut tick = clock::ticker(LOOK_EVERY);
+    let mut tick = Ticker::new(LOOK_EVERY);
     let mut due = Instant::now();
     let mut last_note = 0;
     let mut awaited = None;

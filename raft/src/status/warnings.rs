@@ -1,12 +1,12 @@
 //! Probes the links to the other members; warns of one that is gone, and of a link or a disk that is too bad to serve on.
 
-use crate::clock;
 use crate::cluster::Cluster;
 use crate::peer::error::CallError;
 use crate::peer::latency::Work;
 use crate::peer::presence::{Presence, PresenceChange};
 use crate::peer::probe::Quality;
 use crate::types::Member;
+use consigner_base::time::Ticker;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use std::collections::BTreeMap;
@@ -86,7 +86,7 @@ impl Cluster {
 
     /// Runs until it is cancelled.
     pub(crate) async fn probe_links(self) {
-        let mut tick = clock::ticker(PROBE_EVERY);
+        let mut tick = Ticker::new(PROBE_EVERY);
         let mut probes = FuturesUnordered::new();
         let mut published = BTreeMap::new();
         let mut logged = BTreeMap::new();

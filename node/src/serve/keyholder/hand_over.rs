@@ -6,6 +6,7 @@ use consigner_api::audit::{Actor, AuditRateLimit, Auditor, Event, Operation, Out
 use consigner_base::backoff::Backoff;
 use consigner_base::bail;
 use consigner_base::error::{Context as _, Error, Result};
+use consigner_base::time::until_next_multiple;
 use consigner_keyholder::attestation::DOCUMENT_BYTES_MAX;
 use consigner_keyholder::identity;
 use consigner_keys::keyholder::{Answer, HandOver, KeyholderError, Request};
@@ -17,7 +18,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-const LOOK_EVERY: Duration = Duration::from_millis(200);
+const LOOK_EVERY: Duration = Duration::from_millis(250);
+const RETRY_FIRST: Duration = Duration::from_millis(200);
 const RETRY_MAX: Duration = Duration::from_secs(10);
 
 /// Answers the members that ask.
@@ -49,7 +51,7 @@ async fn give(keyholder: &Keyholder, document: Vec<u8>) -> Result<HandOver> {
 
 /// Asks the other members whenever this node's enclave lacks a key, for ever.
 pub(super) async fn keep_asking(cluster: &Cluster, key_loader: &KeyLoader, keyholder: &Keyholder, audit: &Auditor) {
-    let mut backoff = Backoff::new(LOOK_EVERY, RETRY_MAX);
+    let mut backoff = Backoff::new(RETRY_FIRST, RETRY_MAX);
     let mut refused = BTreeMap::new();
     let mut asked_for = None;
     loop {
@@ -74,7 +76,7 @@ pub(super) async fn keep_asking(cluster: &Cluster, key_loader: &KeyLoader, keyho
         let pause = tokio::time::Instant::now() + backoff.next_pause();
         while tokio::time::Instant::now() < pause && keyholder.recipient().ok().filter(|_| enclave.is_some()) == enclave
         {
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(until_next_multiple(LOOK_EVERY)).await;
         }
     }
 }
