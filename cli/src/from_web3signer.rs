@@ -292,7 +292,7 @@ impl Node {
             }
         };
         steps.push(clients);
-        steps.push("this is a cluster of one node on loopback; docs/OPERATIONS.md says how to run three".to_owned());
+        steps.push("this is a cluster of one node on loopback; docs/getting-started/install.md says how to run three".to_owned());
         steps
     }
 

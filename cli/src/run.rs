@@ -88,7 +88,7 @@ Exit codes: 0 stopped in order, 1 failed and worth another try (a file, mount or
 const WEB3SIGNER: &str = "Web3Signer's command line is taken too, with or without the word `run`:
   consigner --config consigner.yaml --key-store-path=/keys eth2 --network=hoodi
 With `eth2`, its WEB3SIGNER_* variables and its --config-file fill in what the configuration leaves open. Options that are
-not listed here are taken with a note or refused with the reason (docs/MIGRATION.md):";
+not listed here are taken with a note or refused with the reason (docs/getting-started/migration.md):";
 
 /// Loads a configuration, overridden by the environment, for commands that start no node. Its problems are usage errors.
 pub fn load(file: &Path) -> CommandResult<Loaded> {

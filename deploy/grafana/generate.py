@@ -299,7 +299,7 @@ def main():
         "time": {"from": "now-3h", "to": "now"},
         "links": [{"type": "link", "title": "A validator does not sign", "icon": "doc", "targetBlank": True,
                    "asDropdown": False, "includeVars": False, "keepTime": False, "tags": [], "tooltip": "",
-                   "url": "https://github.com/consigner/consigner/blob/main/docs/TROUBLESHOOTING.md"}],
+                   "url": "https://github.com/consigner/consigner/blob/main/docs/runbooks/troubleshooting.md"}],
         "templating": {"list": [
             {"type": "datasource", "name": "datasource", "label": "Data source", "query": "prometheus", "refresh": 1},
             {"type": "query", "name": "cluster", "label": "Cluster", "datasource": SOURCE, "refresh": 2, "sort": 1,

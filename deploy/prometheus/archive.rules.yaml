@@ -1,4 +1,4 @@
-# Prometheus alerting rules for the archive database. See docs/MONITORING.md.
+# Prometheus alerting rules for the archive database. See docs/runbooks/monitoring.md.
 groups:
   - name: consigner-archive
     rules:
@@ -11,7 +11,7 @@ groups:
           description: >-
             The leader has failed to write to Postgres for five minutes. Signing goes on, and rows wait in each node's outbox,
             where they take disk space. `consigner archive status` names the class of the error and its reason;
-            docs/ARCHIVE.md#when-the-database-fails has the cure for each class. The leader retries by itself.
+            docs/concepts/archive.md#when-the-database-fails has the cure for each class. The leader retries by itself.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivepaused
       - alert: ConsignerTwoClusters
         expr: increase(consigner_archive_errors_total{class="superseded"}[15m]) > 0
@@ -22,7 +22,7 @@ groups:
             A cluster was restored from this one and has adopted its archive, but this one still runs. Both hold the same keys and
             share no history, so they can get validators slashed. `consigner archive status` names the newer cluster. Stop all
             nodes of one of them now, as a rule the old one, and revoke their access to KMS or Vault. See
-            docs/ARCHIVE.md#after-a-restore.
+            docs/concepts/archive.md#after-a-restore.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignertwoclusters
       - alert: ConsignerArchiveContradicts
         expr: increase(consigner_archive_errors_total{class=~"conflict|foreign|behind|hole"}[15m]) > 0
@@ -33,7 +33,7 @@ groups:
             The database has altered rows (`conflict`), belongs to another cluster (`foreign`), or rows are missing that only an
             absent member may still have (`behind`, `hole`). Slashing protection does not depend on it, but the archive cannot be
             trusted until this is explained. Run `consigner archive status`, then `consigner archive verify`. Correct the URL,
-            start the absent member or restore the database, as docs/ARCHIVE.md#when-the-database-fails says for the class.
+            start the absent member or restore the database, as docs/concepts/archive.md#when-the-database-fails says for the class.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivecontradicts
       - alert: ConsignerArchiveGap
         expr: increase(consigner_archive_gaps_total[1h]) > 0
@@ -43,7 +43,7 @@ groups:
           description: >-
             The database lost rows, in a failover or a restore, that no member has any more. The export goes on and slashing
             protection is not affected, but nothing proves the rows before the gap. `consigner archive status` names the range.
-            Restore a database backup that has them (docs/ARCHIVE.md#lost-rows-and-gaps), and keep
+            Restore a database backup that has them (docs/concepts/archive.md#lost-rows-and-gaps), and keep
             `archive.postgres.keep-confirmed` above your backup interval.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivegap
       - alert: ConsignerArchiveBehind

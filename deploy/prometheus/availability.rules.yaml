@@ -1,4 +1,4 @@
-# Prometheus alerting rules: does each cluster sign? See docs/MONITORING.md.
+# Prometheus alerting rules: does each cluster sign? See docs/runbooks/monitoring.md.
 # Scrape all nodes of a cluster in one job, every 30 s or more often. The job may have any name and hold several clusters.
 groups:
   - name: consigner-availability
@@ -30,7 +30,7 @@ groups:
             No node is ready, or Prometheus reaches none. Every validator misses its duties; nothing slashable is signed.
             `consigner cluster status` says whether nodes are down, lack a quorum, wait after a start or cannot open their keys.
             Start the missing nodes on their own disks, never from a snapshot, and never form a second cluster. Follow
-            docs/TROUBLESHOOTING.md. A cluster that was retired fires for an hour after its targets are removed.
+            docs/runbooks/troubleshooting.md. A cluster that was retired fires for an hour after its targets are removed.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignersignsnothing
       - record: consigner:cluster_voters
         # A node that is not ready may not know the current members.
@@ -51,7 +51,7 @@ groups:
           description: >-
             The ready voters are a bare quorum. The cluster signs, but the next failure or restart can stop every validator.
             `consigner cluster status` names the voters that are away or not ready, and why. Pause upgrades and maintenance, and
-            bring them back; if a disk is lost, replace its node (docs/OPERATIONS.md#members). A cluster of one node never fires
+            bring them back; if a disk is lost, replace its node (docs/runbooks/members.md). A cluster of one node never fires
             this.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignernonodetospare
       - alert: ConsignerLeaderFlaps
@@ -80,7 +80,7 @@ groups:
             Prometheus has not got this node's metrics for a minute. The others sign as long as they are a majority. If `consigner
             cluster status` shows the node as ready, only the scrape fails: check `metrics.listen`, `metrics.host-allowlist` and
             the firewall. Otherwise the end of its log says why it stopped. Start it; if its disk is lost, replace it
-            (docs/OPERATIONS.md#members).
+            (docs/runbooks/members.md).
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignernodedown
       - alert: ConsignerNodeNotReady
         expr: consigner_ready == 0
@@ -91,7 +91,7 @@ groups:
           description: >-
             This node has answered 503 on `/ready` for a minute. Balancers and the sidecar avoid it; a client that knows only this
             node misses its duties. `/ready` and `consigner cluster status` give the reason: no quorum in reach, closed keys, a
-            full disk, or a wait after its start. docs/TROUBLESHOOTING.md has the cure for each.
+            full disk, or a wait after its start. docs/runbooks/troubleshooting.md has the cure for each.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignernodenotready
       - alert: ConsignerDutiesUnanswered
         expr: sum without (type, outcome) (increase(consigner_sign_requests_total{outcome=~"unavailable|internal"}[5m])) > 0
@@ -101,7 +101,7 @@ groups:
           description: >-
             The node could not decide some sign requests. Unless the client or the sidecar asked again in time, these duties are
             missed. Search the node's log for `a duty is not answered`: it gives the reason, such as no leader, a closed key or
-            overload. A few during a failover need no action; if they go on, follow docs/TROUBLESHOOTING.md. A 500 is a bug:
+            overload. A few during a failover need no action; if they go on, follow docs/runbooks/troubleshooting.md. A 500 is a bug:
             please report it.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiesunanswered
       - alert: ConsignerDutiesTooSlow
@@ -127,7 +127,7 @@ groups:
             A request got 412. That duty is missed and the validator is safe, but something asked for a signature that may be
             slashable. Search the log for `refused to sign`: it names key and client. Stop the second validator client that uses
             the key; for `other_chain`, correct the client's network. Refusals are expected for an epoch or two after an import or
-            a restore. Never take the key to another signer to get around one. See docs/TROUBLESHOOTING.md#refused-with-412.
+            a restore. Never take the key to another signer to get around one. See docs/runbooks/troubleshooting.md#refused-with-412.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerslashingprotectionrefuses
       - alert: ConsignerDutiesDenied
         expr: sum without (type) (increase(consigner_sign_requests_total{outcome=~"forbidden|too_many"}[10m])) > 0
@@ -137,7 +137,7 @@ groups:
           description: >-
             Sign requests got 401, 403 or 421 (`forbidden`) or 429 (`too_many`). If the caller is your validator client, its
             duties are missed. `consigner audit show --outcome refused` on that node names who and why. Correct the policy,
-            `api.clients`, the allowlist or the rate (docs/ACCESS.md#policy). If the caller is a stranger, close its way to the
+            `api.clients`, the allowlist or the rate (docs/concepts/access.md#policy). If the caller is a stranger, close its way to the
             listener.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiesdenied
       - alert: ConsignerDutiesNotUnderstood
@@ -148,7 +148,7 @@ groups:
           description: >-
             A client asks for a key that the cluster lacks (404), or sends requests that cannot be read (400). Those duties are
             missed. Search the log for `not signed`: it names key and client. Take a key that has moved away out of the client,
-            and import one that belongs here with its history (docs/KEYS.md#import). If 400 began with a fork or a client upgrade,
+            and import one that belongs here with its history (docs/concepts/keys.md#import). If 400 began with a fork or a client upgrade,
             upgrade the nodes.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdutiesnotunderstood
       - alert: ConsignerUnknownFork
@@ -159,7 +159,7 @@ groups:
           description: >-
             A client names a fork version that the node's network lacks, and gets 400. After a fork, that stops all of its
             validators. The log names network and fork version. If the client is on the right network, upgrade the nodes one by
-            one, or give them a network file that has the fork (docs/OPERATIONS.md#the-network).
+            one, or give them a network file that has the fork (docs/reference/configuration.md#the-network).
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerunknownfork
       - alert: ConsignerValidatorsIdle
         # A node that is cut off sees no attestations.
@@ -170,7 +170,7 @@ groups:
           summary: "{{ $value }} validators of cluster {{ $labels.cluster_id }} have not signed lately"
           description: >-
             These validators have not attested for 3 epochs, and active ones are penalised in every epoch. `consigner keys list
-            --idle` names them, with a reason (docs/KEYS.md#idle-validators), and `consigner history explain` says what became
+            --idle` names them, with a reason (docs/concepts/keys.md#idle-validators), and `consigner history explain` says what became
             of one's duty. If its requests do not arrive, check the validator client, its beacon node and its way to the nodes. Keys that await activation or have
             exited count too; delete those that have exited.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignervalidatorsidle
@@ -183,7 +183,7 @@ groups:
           description: >-
             The node's test of its KMS, Vault or key file has failed for five minutes. Open keys go on signing, but a node that
             restarts cannot open them, so restart none. `consigner cluster status` has the error. Unseal Vault, or restore the
-            node's rights, credentials or key file (docs/KEYS.md#common-errors). The node retries by itself.
+            node's rights, credentials or key file (docs/concepts/keys.md#common-errors). The node retries by itself.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignersealerdown
       - alert: ConsignerKeysClosed
         expr: consigner_keys_closed > 0
@@ -194,7 +194,7 @@ groups:
           description: >-
             The node answers 503 for keys that it cannot open. If other nodes have them open, the sidecar gets the signature
             there; a balancer may not. `consigner cluster status` names the master key or sealer that the node lacks. Configure it
-            as on the others (docs/KEYS.md#common-errors), and restart no node that still has the keys open.
+            as on the others (docs/concepts/keys.md#common-errors), and restart no node that still has the keys open.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerkeysclosed
       - alert: ConsignerDiskRefused
         expr: |
@@ -206,8 +206,8 @@ groups:
           description: >-
             A node started on a disk that lacks what it once acknowledged. It is kept out, because it could help to sign twice, so
             the cluster has one voter fewer. The log of the refusing node names it. Stop it and whatever restores its disk, and
-            replace it with an empty disk and a new id (docs/OPERATIONS.md#members). If most disks went back, see
-            docs/OPERATIONS.md#restore.
+            replace it with an empty disk and a new id (docs/runbooks/members.md). If most disks went back, see
+            docs/concepts/backup-and-restore.md#restore.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdiskrefused
       - alert: ConsignerFloorNeedsOperator
         expr: max by (job, cluster_id) (consigner_floor_needs_operator * ignoring (cluster_id) group_left (cluster_id) consigner_cluster_info) > 0
@@ -218,7 +218,7 @@ groups:
           description: >-
             Attestations are refused only because their source is below a floor, or wrong clocks have put the floor into the
             future. `consigner cluster status` says which. If your beacon nodes are synced and the chain is not justifying, run
-            `consigner cluster resume --justified-epoch EPOCH`. See docs/OPERATIONS.md#correct-a-floor.
+            `consigner cluster resume --justified-epoch EPOCH`. See docs/runbooks/correct-a-floor.md.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerfloorneedsoperator
       - alert: ConsignerClockWrong
         # Against the clock of Prometheus, which stamps the scrape.

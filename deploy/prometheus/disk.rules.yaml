@@ -1,4 +1,4 @@
-# Prometheus alerting rules for each node's disk. See docs/MONITORING.md.
+# Prometheus alerting rules for each node's disk. See docs/runbooks/monitoring.md.
 groups:
   - name: consigner-disk
     rules:
@@ -11,7 +11,7 @@ groups:
           description: >-
             The file system of the data directory is over 80 % full, by default. Nothing is affected yet; at `disk.stop-percent`
             the node stops serving. consigner_data_bytes says which part grew, if it is this node's at all. Enlarge the disk,
-            bring the archive's database back, or set `audit.files-max` or a retention. See docs/OPERATIONS.md#disk-and-memory
+            bring the archive's database back, or set `audit.files-max` or a retention. See docs/runbooks/disk-and-memory.md
             before you delete anything.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdiskfillsup
       - alert: ConsignerDiskTooFull
@@ -23,7 +23,7 @@ groups:
             The disk is at `disk.stop-percent` or has under 32 MiB free. The node is not ready, but still follows and votes until
             12 MiB are left. If all nodes get here, nothing is signed. Enlarge the disk or remove other programs' files; in the
             data directory only `state/aside-*` may be deleted. The node resumes by itself 3 points lower, with 64 MiB free
-            (docs/OPERATIONS.md#disk-and-memory).
+            (docs/runbooks/disk-and-memory.md).
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerdisktoofull
       - alert: ConsignerDiskFullWithinADay
         expr: consigner_disk_level < 2 and predict_linear(consigner_disk_free_bytes[6h], 86400) < 0
@@ -57,6 +57,6 @@ groups:
           summary: "{{ $labels.instance }} has {{ $value }} records that wait for the archive, and more every hour"
           description: >-
             Over a million entries have waited for Postgres for an hour, and their number grows. Signing goes on while they fill
-            this node's disk. `consigner archive status` says why they do not leave; docs/ARCHIVE.md#when-the-database-fails has
+            this node's disk. `consigner archive status` says why they do not leave; docs/concepts/archive.md#when-the-database-fails has
             the cures.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerarchivelags

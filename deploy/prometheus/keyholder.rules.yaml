@@ -1,4 +1,4 @@
-# Prometheus alerting rules for nodes with a keyholder. See docs/MONITORING.md.
+# Prometheus alerting rules for nodes with a keyholder. See docs/runbooks/monitoring.md.
 groups:
   - name: consigner-keyholder
     rules:

@@ -1,4 +1,4 @@
-# Prometheus alerting rules for the links between nodes. See docs/MONITORING.md.
+# Prometheus alerting rules for the links between nodes. See docs/runbooks/monitoring.md.
 groups:
   - name: consigner-links
     rules:
@@ -11,7 +11,7 @@ groups:
           description: >-
             The round trip between two nodes is above the 300 ms that the timers are made for. Signatures that need this link are
             late, and may fail. `consigner cluster status` shows all round trips; a starved CPU lengthens them too. Mend the
-            route, or move the node closer (docs/AVAILABILITY.md#distance).
+            route, or move the node closer (docs/concepts/availability.md#distance).
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerpeertoofar
       - alert: ConsignerPeerLosesProbes
         expr: avg_over_time(consigner_peer_probe_loss_ratio[2m]) > 0.25

@@ -1,4 +1,4 @@
-# Prometheus alerting rules for certificates, revocation lists and the audit log. See docs/MONITORING.md.
+# Prometheus alerting rules for certificates, revocation lists and the audit log. See docs/runbooks/monitoring.md.
 groups:
   - name: consigner-perimeter
     rules:
@@ -12,7 +12,7 @@ groups:
           description: >-
             A certificate or CA of this listener ends within 14 days. After that, clients or peers cannot connect; certificates
             that were issued together end together, and stop the cluster. `consigner doctor` names each with its end. Renew it and
-            replace the file, which the node reloads by itself (docs/ACCESS.md#replace-certificates). `client` is the certificate
+            replace the file, which the node reloads by itself (docs/concepts/access.md#replace-certificates). `client` is the certificate
             of a recent caller, which the status page names.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignercertificateendssoon
       - alert: ConsignerCertificateEndsNow
@@ -22,7 +22,7 @@ groups:
           summary: "{{ $labels.what }} of listener {{ $labels.door }} on {{ $labels.instance }} ends within two days"
           description: >-
             A certificate or CA of this listener ends within two days, or has ended. From then on no client or peer can connect to
-            it. Renew it now and replace the file; no restart is needed (docs/ACCESS.md#replace-certificates). If you have done
+            it. Renew it now and replace the file; no restart is needed (docs/concepts/access.md#replace-certificates). If you have done
             so, look for ConsignerCertificateFilesUnusable. `client` is a caller's certificate, which the status page names.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignercertificateendsnow
       - alert: ConsignerRevocationListEndsNow
@@ -68,7 +68,7 @@ groups:
           description: >-
             At its start the node found its audit log altered, shortened or restored from a copy, and began a new chain. Signing
             goes on, but the old lines may have been tampered with. Copy `audit.dir`, run `consigner audit verify` with the
-            endpoints of other nodes, and compare with the lines that you shipped elsewhere (docs/ACCESS.md#audit-log). The alert
+            endpoints of other nodes, and compare with the lines that you shipped elsewhere (docs/concepts/access.md#audit-log). The alert
             ends with the node's next start.
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerauditchainbroken
       - alert: ConsignerAuditLeftOut

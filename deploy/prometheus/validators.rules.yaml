@@ -1,4 +1,4 @@
-# Prometheus alerting rules for what happens to the validators, whatever the nodes say of themselves. See docs/MONITORING.md.
+# Prometheus alerting rules for what happens to the validators, whatever the nodes say of themselves. See docs/runbooks/monitoring.md.
 groups:
   - name: consigner-validators
     rules:
@@ -45,7 +45,7 @@ groups:
           description: >-
             A signed exit or deposit cannot be taken back, and whoever holds it can publish it at any time. `consigner audit show`
             on that node names the client and the key. If nobody planned this, shut the client out at once with `consigner policy
-            apply --withdraw NAME`, and check who else may sign exits (docs/ACCESS.md#policy).
+            apply --withdraw NAME`, and check who else may sign exits (docs/concepts/access.md#policy).
           runbook_url: https://github.com/consigner/consigner/blob/main/docs/reference/alerts.md#consignerexitordepositsigned
       - record: consigner:cluster_last_backup_seconds
         # A node forgets its last backup when it restarts.

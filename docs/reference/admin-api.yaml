@@ -8,7 +8,7 @@ info:
     `x-permission` names the operations of the policy of which a caller needs one.
 
     Requests with an unknown field are refused. Later versions add fields to answers, and earlier versions leave out
-    some that are not required here. docs/API.md has the status codes, headers and limits.
+    some that are not required here. docs/reference/api.md has the status codes, headers and limits.
   license: {name: Apache-2.0, identifier: Apache-2.0}
 servers:
   - url: https://localhost:9000

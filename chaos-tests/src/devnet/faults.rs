@@ -85,7 +85,7 @@ impl Site {
         }
     }
 
-    /// Step 3 of "Upgrade" in docs/OPERATIONS.md.
+    /// Step 3 of docs/runbooks/upgrade.md.
     async fn upgrade(&mut self) -> Result<(), Error> {
         for node in NODES {
             self.cluster.end(&[node], Signal::TERM).await?;

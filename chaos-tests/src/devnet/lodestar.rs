@@ -66,7 +66,7 @@ impl Lodestar {
         spawn(&mut command, &self.dir.join("beacon.log"))
     }
 
-    /// Starts a client with the flags of docs/CLIENTS.md. Its name is its graffiti, so two clients make rival blocks.
+    /// Starts a client with the flags of docs/getting-started/validator-clients.md. Its name is its graffiti, so two clients make rival blocks.
     pub fn start_client(&self, name: &str, signer_url: &str) -> io::Result<Child> {
         let mut command = self.command("validator", name);
         command.args(["--network", "dev", "--beaconNodes", BEACON_URL, "--graffiti", name]);

@@ -116,7 +116,7 @@ impl Site {
         Ok(self.calendar.epoch() + 1)
     }
 
-    /// Follows "Correct a floor" in docs/OPERATIONS.md if `cluster status` asks for it. Returns whether it did.
+    /// Follows docs/runbooks/correct-a-floor.md if `cluster status` asks for it. Returns whether it did.
     pub async fn correct_floor_if_asked(&self) -> bool {
         let Ok(status) = self.cluster.status(&[]).await else { return false };
         if status.status.code() != Some(3) || !String::from_utf8_lossy(&status.stdout).contains("--justified-epoch") {

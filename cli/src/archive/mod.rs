@@ -37,7 +37,7 @@ const EXAMPLES: &str = "Examples:
   consigner archive show --config /etc/consigner/consigner.yaml --pubkey 0x93247f.. --epoch 211704
   consigner archive export --data-dir /var/lib/consigner --to everything.json
 
-docs/ARCHIVE.md sets an archive up from nothing, and says what to do when something is wrong with it.
+docs/concepts/archive.md sets an archive up from nothing, and says what to do when something is wrong with it.
 Exit codes: 0 done, 1 failed, 2 usage, 3 done in part (what is missing is named).";
 
 #[derive(Debug, Subcommand)]

@@ -23,7 +23,7 @@ const EXAMPLES: &str = "Examples:
   consigner audit verify --data-dir /var/lib/consigner
   consigner audit verify --dir ./consigner-dev
 
-See docs/ACCESS.md for what is recorded, and what verifying proves.
+See docs/concepts/access.md for what is recorded, and what verifying proves.
 Exit codes: 0 done, the chain holds; 1 it does not (the place is named) or cannot be read; 2 usage.";
 
 #[derive(Debug, Subcommand)]

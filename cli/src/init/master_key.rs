@@ -93,7 +93,7 @@ fn check_is_managed(plan: &Plan) -> CommandResult<()> {
     if !matches!(plan.sealer, Sealer::Local) || shared::sets_any(plan, &OVERRIDES)? {
         return Err(usage(format!(
             "the master key of this cluster is not a key file of `consigner init`: change keys.sealer in {}, as \
-             docs/KEYS.md describes",
+             docs/concepts/keys.md describes",
             shared::SETTINGS_FILE
         )));
     }

@@ -289,7 +289,7 @@ fn wanted_sealer(asked: Option<&str>, views: &[View]) -> Result<String> {
             bail!(
                 "node {node} has no sealer of kind {wanted}: set up keys.sealer.{wanted} and restart it, but only if the \
                  present master key still works. If that is lost, a restart loses the open keys: see \"If a master key \
-                 is lost\" in docs/KEYS.md"
+                 is lost\" in docs/concepts/keys.md"
             );
         }
     }

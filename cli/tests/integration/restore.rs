@@ -1,4 +1,4 @@
-//! The drill of docs/OPERATIONS.md, command by command, and what `cluster restore` refuses.
+//! The drill of docs/runbooks/restore-drill.md, command by command, and what `cluster restore` refuses.
 
 use crate::common;
 use crate::common::{attestation, binary, deployment, mainnet, output};
@@ -23,7 +23,7 @@ const DEADLINE: Duration = Duration::from_secs(120);
 
 /// The steps of the drill, by name, in the order of the document.
 fn steps() -> (Vec<String>, BTreeMap<String, String>) {
-    let document = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/OPERATIONS.md");
+    let document = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/runbooks/restore-drill.md");
     let text = std::fs::read_to_string(document).unwrap();
     let (mut order, mut scripts) = (Vec::new(), BTreeMap::new());
     for part in text.split("<!-- drill: ").skip(1) {

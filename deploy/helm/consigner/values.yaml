@@ -1,4 +1,4 @@
-# The reference of values; docs/KUBERNETES.md is the manual. Required: clusterId, network and a sealer.
+# The reference of values; docs/getting-started/kubernetes.md is the manual. Required: clusterId, network and a sealer.
 
 # Names this cluster for its whole life: `openssl rand -hex 16`, in quotes.
 clusterId: ""
@@ -47,7 +47,7 @@ backup:
 #   restore: [--backup=/backup/file, --passphrase-file=/passphrase/text, --survivor=/old-volume/data, --yes]
 restore: []
 
-# What wraps the keys (docs/KEYS.md). Fill in one. The sealers' other settings go under `config`.
+# What wraps the keys (docs/concepts/keys.md). Fill in one. The sealers' other settings go under `config`.
 sealer:
   # With several, while the master key changes: local, aws-kms or vault-transit.
   use: ""
@@ -69,7 +69,7 @@ sealer:
     # A Secret with Vault's CA in ca.crt; without it, the image's CAs apply.
     caSecret: ""
 
-# Keeps the keys in a sandboxed child process of each node (docs/KEYHOLDER.md). It needs seccomp, so turn it off on a
+# Keeps the keys in a sandboxed child process of each node (docs/concepts/keyholder.md). It needs seccomp, so turn it off on a
 # runtime that lets no process add a filter.
 keyholder: true
 

@@ -1,4 +1,4 @@
-//! Explores every order of a few entries, epochs and faults. docs/SAFETY.md lists the bounds and what is left out.
+//! Explores every order of a few entries, epochs and faults. docs/concepts/safety.md lists the bounds and what is left out.
 
 #![allow(clippy::unwrap_used, clippy::panic, clippy::print_stdout, reason = "tests")]
 
@@ -29,7 +29,7 @@ enum Fault {
     ChainJustifies,
 }
 
-/// The assumptions of the model, which are the limits in docs/INVARIANTS.md.
+/// The assumptions of the model, which are the limits in docs/concepts/invariants.md.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum Limit {
     RollbackIsLongerThanAGap,

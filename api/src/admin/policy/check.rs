@@ -100,7 +100,7 @@ pub(crate) fn read(body: &[u8]) -> Result<Query, ApiError> {
     let asked: CheckPolicy = parse(body, SHAPE)?;
     let bad = |why: String| ApiError::BadRequest(why);
     let operation = Operation::parse(&asked.operation)
-        .ok_or_else(|| bad(format!("operation: {:?} is unknown; see docs/ACCESS.md", asked.operation)))?;
+        .ok_or_else(|| bad(format!("operation: {:?} is unknown; see docs/concepts/access.md", asked.operation)))?;
     let key = asked.key.as_deref().map(str::parse).transpose().map_err(|why| bad(format!("key: {why}")))?;
     let mut credentials = Credentials::default();
     for identity in &asked.r#as {

@@ -62,5 +62,5 @@ const EXAMPLES: &str = "Examples:
 
 Name everything that is left: the most advanced source gives keys and policy, every source raises histories, none lowers
 one. Without a backup or a survivor no key is restored. A key that was deleted after the backup was made signs elsewhere by
-now: name it with --deleted. docs/OPERATIONS.md goes through a whole restore.
+now: name it with --deleted. docs/runbooks/restore.md goes through a whole restore.
 Exit codes: 0 restored, 1 refused and nothing written, 2 usage.";

@@ -70,7 +70,7 @@ pub fn keeps_up(views: &[(String, Option<ArchiveView>)]) -> Verdict {
 
 fn export_of(node: &str, view: &ArchiveView) -> Verdict {
     let Some(exporter) = &view.exporter else { return Verdict::pass("") };
-    let fix = "`consigner archive status`; docs/ARCHIVE.md has what to do about each class";
+    let fix = "`consigner archive status`; docs/concepts/archive.md has what to do about each class";
     match (&exporter.trouble, exporter.state) {
         (Some(trouble), _) => Verdict::warn(format!("{node}: [{}] {}", trouble.class, trouble.reason), fix),
         (None, ExporterState::Paused) => {

@@ -1,4 +1,4 @@
-//! Runs docs/ARCHIVE.md step by step, then checks its commands. All steps share one cluster and one Postgres.
+//! Runs docs/concepts/archive.md step by step, then checks its commands. All steps share one cluster and one Postgres.
 
 use super::{archive, archive_json, interchange, sign_steps, targets};
 use crate::common::{binary, output, start_dev};
@@ -16,7 +16,7 @@ const ROLES: [&str; 3] = ["archive_owner", "archive_writer", "archive_reader"];
 fn script(name: &str) -> String {
     let (text, mark) = match name {
         "roles" => (include_str!("../../../../docs/runbooks/postgres-archive.md"), "runbook"),
-        _ => (include_str!("../../../../docs/ARCHIVE.md"), "setup"),
+        _ => (include_str!("../../../../docs/concepts/archive.md"), "setup"),
     };
     let (_, rest) = text.split_once(&format!("<!-- {mark}: {name} -->\n```sh\n")).expect("a step of this name");
     rest.split_once("```").unwrap().0.to_owned()

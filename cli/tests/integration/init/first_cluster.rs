@@ -1,4 +1,4 @@
-//! The commands of docs/INSTALL.md as they stand.
+//! The commands of docs/getting-started/install.md as they stand.
 
 use super::machines::{INSTALL, Machines, block, curl_for_a_signature, first_signature};
 use super::site::objections;

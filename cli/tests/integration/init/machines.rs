@@ -9,7 +9,7 @@ use std::path::Path;
 
 const NAMESPACES: [&str; 6] = ["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"];
 
-pub const INSTALL: &str = include_str!("../../../../docs/INSTALL.md");
+pub const INSTALL: &str = include_str!("../../../../docs/getting-started/install.md");
 
 /// The shell block that follows the comment `<!-- MARK -->`.
 pub fn block<'a>(page: &'a str, mark: &str) -> &'a str {

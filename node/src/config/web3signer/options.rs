@@ -102,7 +102,7 @@ pub(super) const GLOBAL: &[Opt] = &[
     opt("http-cors-origins", List(","), Ignored("no CORS headers are sent: browsers cannot call the API")),
     opt("idle-connection-timeout-seconds", One, Key("api.idle-timeout", Part::Seconds)),
     opt("access-logs-enabled", Switch, Ignored("there is no access log: `consigner audit show` lists the requests")),
-    opt("swagger-ui-enabled", Switch, Ignored("there is no Swagger UI: docs/API.md describes the API")),
+    opt("swagger-ui-enabled", Switch, Ignored("there is no Swagger UI: docs/reference/api.md describes the API")),
     opt("vertx-worker-pool-size Xworker-pool-size", One, Ignored("not needed: api.sign-requests-max limits the load")),
     opt("reload-timeout", One, Ignored(LOADER)),
     opt("signer-load-timeout", One, Ignored(LOADER)),

@@ -161,7 +161,7 @@ impl<'s> Translation<'s> {
         let what = format!(
             "THE HISTORY IN THIS DATABASE IS NOT READ, and nothing here stops a Web3Signer that uses it, so its keys \
              do not sign here yet. Move them with `consigner keys take-over --web3signer-db {url}`, then leave this \
-             option out (docs/MIGRATION.md)"
+             option out (docs/getting-started/migration.md)"
         );
         self.warn(given, &what);
     }
