@@ -318,5 +318,4 @@ impl From<InterchangeError> for ApiError {
 }
 
 #[cfg(test)]
-#[path = "error_tests.rs"]
 mod tests;

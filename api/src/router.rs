@@ -101,5 +101,4 @@ fn admitted(admission: Admission, routes: Router) -> Router {
 }
 
 #[cfg(test)]
-#[path = "router_tests.rs"]
 mod tests;

@@ -292,7 +292,10 @@ impl Node {
             }
         };
         steps.push(clients);
-        steps.push("this is a cluster of one node on loopback; docs/getting-started/install.md says how to run three".to_owned());
+        steps.push(
+            "this is a cluster of one node on loopback; docs/getting-started/install.md says how to run three"
+                .to_owned(),
+        );
         steps
     }
 

@@ -191,5 +191,4 @@ fn allowed_by_argument() -> Result<Vec<(i64, Vec<SeccompRule>)>> {
 }
 
 #[cfg(test)]
-#[path = "sandbox_tests.rs"]
 mod tests;

@@ -125,5 +125,4 @@ fn without_port(authority: &str) -> Option<&str> {
 }
 
 #[cfg(test)]
-#[path = "host_tests.rs"]
 mod tests;

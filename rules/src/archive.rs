@@ -81,5 +81,4 @@ impl ArchiveCursor {
 }
 
 #[cfg(test)]
-#[path = "archive_tests.rs"]
 mod tests;

@@ -215,5 +215,4 @@ fn failed(error: RecordedError) -> ApiError {
 }
 
 #[cfg(test)]
-#[path = "history_recorded_tests.rs"]
 mod tests;

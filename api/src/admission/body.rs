@@ -43,5 +43,4 @@ pub(crate) async fn read_secret(
 }
 
 #[cfg(test)]
-#[path = "body_tests.rs"]
 mod tests;

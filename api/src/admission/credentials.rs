@@ -118,5 +118,4 @@ pub(crate) fn token_hash(text: &str) -> [u8; 32] {
 }
 
 #[cfg(test)]
-#[path = "credentials_tests.rs"]
 mod tests;

@@ -172,5 +172,4 @@ fn count_and_log(event: &Event<'_>) -> AuditEntry {
 }
 
 #[cfg(test)]
-#[path = "auditor_tests.rs"]
 mod tests;

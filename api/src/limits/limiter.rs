@@ -130,5 +130,4 @@ fn whole_seconds(wait: Duration) -> u64 {
 }
 
 #[cfg(test)]
-#[path = "limiter_tests.rs"]
 mod tests;

@@ -254,5 +254,4 @@ fn text((key, content, root): &Claim) -> String {
 }
 
 #[cfg(test)]
-#[path = "judge_tests.rs"]
 mod tests;

@@ -256,5 +256,4 @@ fn as_the_tap_sees(rows: &[Row]) -> Vec<Row> {
 }
 
 #[cfg(test)]
-#[path = "judge_tests.rs"]
 mod tests;

@@ -113,5 +113,4 @@ fn verify(verdicts: &mut BTreeMap<Claim, bool>) {
 }
 
 #[cfg(test)]
-#[path = "release_tests.rs"]
 mod tests;

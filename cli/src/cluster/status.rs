@@ -313,5 +313,4 @@ fn sealers(description: &Description) -> String {
 }
 
 #[cfg(test)]
-#[path = "status_tests.rs"]
 mod tests;

@@ -133,5 +133,4 @@ impl Gathered {
 }
 
 #[cfg(test)]
-#[path = "complete_tests.rs"]
 mod tests;

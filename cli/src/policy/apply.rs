@@ -80,8 +80,9 @@ pub(super) async fn main(args: &ApplyArgs) -> CommandResult {
 /// A dry run of the cluster's own policy with these edits, and the warnings that the policy earned without them.
 async fn edited(client: &ClusterClient, edits: &Edits) -> CommandResult<(ApplyPolicy, Vec<String>)> {
     let CurrentPolicy { version, policy, .. } = client.get(path::POLICY).await?;
-    let document = policy
-        .ok_or_else(|| failed("the cluster has no policy to change: apply a document first (docs/concepts/access.md#policy)"))?;
+    let document = policy.ok_or_else(|| {
+        failed("the cluster has no policy to change: apply a document first (docs/concepts/access.md#policy)")
+    })?;
     let mut policy = Policy::parse(&document).map_err(|error| {
         failed(format!("the cluster's policy cannot be read: {error}. Use the version of consigner that the nodes run"))
     })?;

@@ -241,5 +241,4 @@ fn uint64_chunk(value: u64) -> Chunk {
 }
 
 #[cfg(test)]
-#[path = "deposit_tests.rs"]
 mod tests;

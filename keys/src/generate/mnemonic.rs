@@ -157,5 +157,4 @@ const fn progress(error: &bip39::Error) -> usize {
 }
 
 #[cfg(test)]
-#[path = "mnemonic_tests.rs"]
 mod tests;

@@ -188,5 +188,4 @@ impl fmt::Debug for DecryptPool {
 }
 
 #[cfg(test)]
-#[path = "pool_tests.rs"]
 mod tests;

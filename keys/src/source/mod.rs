@@ -110,5 +110,4 @@ impl Candidate {
 }
 
 #[cfg(test)]
-#[path = "permission_tests.rs"]
 mod permission_tests;

@@ -63,5 +63,4 @@ fn read_secret(text: &str, named: Option<PublicKey>) -> Result<SecretKey, Source
 }
 
 #[cfg(test)]
-#[path = "wallet_tests.rs"]
 mod tests;

@@ -155,5 +155,4 @@ pub(super) fn source_of(addr: IpAddr) -> IpAddr {
 }
 
 #[cfg(test)]
-#[path = "pending_tests.rs"]
 mod tests;

@@ -158,5 +158,4 @@ pub(crate) fn is_valid(bytes: &[u8]) -> bool {
 }
 
 #[cfg(test)]
-#[path = "proxy_tests.rs"]
 mod tests;

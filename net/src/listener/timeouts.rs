@@ -222,5 +222,4 @@ impl Timeouts {
 }
 
 #[cfg(test)]
-#[path = "timeouts_tests.rs"]
 mod tests;

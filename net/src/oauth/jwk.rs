@@ -166,5 +166,4 @@ fn bytes(text: &str) -> Option<Vec<u8>> {
 }
 
 #[cfg(test)]
-#[path = "jwk_tests.rs"]
 mod tests;

@@ -271,5 +271,4 @@ fn endpoint(text: &str) -> Result<String, String> {
 }
 
 #[cfg(test)]
-#[path = "profile_tests.rs"]
 mod tests;

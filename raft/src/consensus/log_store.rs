@@ -204,5 +204,4 @@ async fn written(request: impl FnOnce(consigner_storage::log::Done)) -> Result<(
 }
 
 #[cfg(test)]
-#[path = "log_store_tests.rs"]
 mod tests;

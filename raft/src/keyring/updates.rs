@@ -50,5 +50,4 @@ pub fn feed(on_keys: &dyn Fn(KeyringUpdate<'_>), state: &State, touched: &Touche
 }
 
 #[cfg(test)]
-#[path = "updates_tests.rs"]
 mod tests;

@@ -314,5 +314,4 @@ fn number(headers: &HeaderMap, name: &'static str) -> Result<u64, Refusal> {
 }
 
 #[cfg(test)]
-#[path = "guard_tests.rs"]
 mod tests;

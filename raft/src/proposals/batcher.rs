@@ -394,5 +394,4 @@ impl Lanes {
 }
 
 #[cfg(test)]
-#[path = "batcher_tests.rs"]
 mod tests;

@@ -50,5 +50,4 @@ impl<A: Clone> SingleFlight<A> {
 }
 
 #[cfg(test)]
-#[path = "single_flight_tests.rs"]
 mod tests;

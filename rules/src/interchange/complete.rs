@@ -134,5 +134,4 @@ impl Floors {
 }
 
 #[cfg(test)]
-#[path = "complete_tests.rs"]
 mod tests;

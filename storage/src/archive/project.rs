@@ -335,5 +335,4 @@ impl EventColumns {
 }
 
 #[cfg(test)]
-#[path = "project_tests.rs"]
 mod tests;

@@ -75,5 +75,4 @@ pub(super) fn is_base_url(text: &str) -> bool {
 }
 
 #[cfg(test)]
-#[path = "init_tests.rs"]
 mod tests;

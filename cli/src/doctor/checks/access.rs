@@ -150,5 +150,4 @@ pub fn record(verified: &Result<VerifyReport, AuditError>, has_anchors: bool) ->
 }
 
 #[cfg(test)]
-#[path = "access_tests.rs"]
 mod tests;
